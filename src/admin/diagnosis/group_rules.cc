@@ -20,6 +20,11 @@ using Words = std::vector<std::string>;
 // also causes a few changes.
 constexpr uint64_t kUnstableRingChanges = 6;
 
+// An absent observer is only advice.
+bool is_absent_voter(const Finding& finding) {
+    return finding.id == "node-missing" && finding.severity == warning;
+}
+
 // Runs the rules in a fixed order, because later rules omit findings that earlier ones explain.
 class GroupRules {
   public:
@@ -117,7 +122,7 @@ class GroupRules {
 
     void check_quota(const std::string& object, const auto& usage, const char* list_command) {
         if (!usage.quota_bytes || usage.bytes < usage.quota_bytes / 5 * 4) return;
-        add({object + "-quota", warning,
+        add({"lease-quota", warning,
              fmt::format("The {}s of $GROUPS use {} of their quota of {}", object,
                          format_size(usage.bytes), format_size(usage.quota_bytes)),
              fmt::format("End the unused ones that '$CTL {}' shows", list_command)});
@@ -184,10 +189,11 @@ class GroupRules {
                      "corosync's netmtu",
                      {link.node}});
         if (status_.view.changes >= kUnstableRingChanges)
-            add({"ring-unstable", advice,
+            add({"network-unstable", advice,
                  fmt::format("corosync's membership has changed {} times in the last minute",
                              status_.view.changes),
-                 "See in corosync's log which node keeps leaving"});
+                 "See in corosync's log which node keeps leaving, and check its cable, its switch "
+                 "port and its load"});
     }
 
     void report_broken_link(uint32_t from, uint32_t to, const std::string& reason) {
@@ -226,7 +232,7 @@ class GroupRules {
         const char* const stop_clone =
             "Disconnect the clone from the arbiter; see assent-arbiterd(8)";
         if (!arbiter.refused_clones.empty())
-            report("cluster-cloned", warning,
+            report("arbiter-refuses-clone", warning,
                    "refuses a clone of this cluster at " + arbiter.refused_clones, stop_clone);
         if (!arbiter.duplicate_of.empty()) {
             if (arbiter.address < arbiter.duplicate_of)
@@ -288,18 +294,18 @@ class GroupRules {
         const bool is_bottleneck =
             status_.bottleneck && status_.bottleneck->node == participant.node;
         if (participant.disk == status::DiskState::slow)
-            add({"disk-slow", advice,
+            add({"node-slow", advice,
                  fmt::format("The disk of $NODES needs {} ms for a sync, which is much longer than "
                              "on the other nodes{}",
                              participant.sync_us / 1000,
                              is_bottleneck ? ", so $NODES is delaying writes" : ""),
                  "Check its load with 'iostat -x 1', and its health with smartctl", self});
         else if (is_bottleneck)
-            add({"bottleneck", advice,
+            add({"node-slow", advice,
                  "$NODES is delaying writes to $GROUPS: " + status_.bottleneck->reason,
                  "See \"The cluster is slow\" in the runbook", self});
         if (participant.packet_loss_percent)
-            add({"packet-loss", advice,
+            add({"network-unstable", advice,
                  fmt::format(
                      "{} % of the requests from $NODES to the arbiters need a retransmission",
                      participant.packet_loss_percent),
@@ -321,11 +327,9 @@ class GroupRules {
                                          ? " for " + format_age((facts_.now_ms - since_ms) / 1000)
                                          : "";
         const char* const verb = duration.empty() ? "is" : "has been";
-        Finding finding{participant.is_voter ? "voter-missing" : "observer-missing",
-                        participant.is_voter ? warning : advice};
+        Finding finding{"node-missing", participant.is_voter ? warning : advice};
         finding.nodes = {node};
-        if (node == status_.node || node == status_.foreign_node || is_known("no-corosync", node) ||
-            is_known("corosync-hung", node))
+        if (node == status_.node || node == status_.foreign_node || is_known("no-corosync", node))
             return;
         if (participant.is_present) {
             finding.cause = fmt::format("assentd on {} does not respond", name);
@@ -418,21 +422,20 @@ class GroupRules {
     // Makes sure that a group that cannot survive another failure has at least a warning.
     void check_fault_tolerance() {
         if (status_.in_sync_for_all_groups == status::Nodes())
-            add({"groups-split", warning,
-                 "No node is in sync for all groups, so none could continue alone",
-                 "Start assentd and all applications on all nodes, and let them catch up"});
+            return add({"no-fault-tolerance", warning,
+                        "No node is in sync for all groups, so none could continue alone",
+                        "Start assentd and all applications on all nodes, and let them catch up"});
         if (status_.tolerated_failures || status_.critical_nodes.empty() ||
             count_nodes() < (status_.arbiters.empty() ? 3u : 2u))
             return;
         const auto is_arbiter_warning = [](const Finding& finding) {
             return finding.id.starts_with("arbiter-") && finding.severity == warning;
         };
-        for (const char* id :
-             {"no-corosync", "corosync-hung", "disk-hung", "device-silent", "arbiter-on-node"})
+        for (const char* id : {"no-corosync", "disk-hung", "device-silent", "arbiter-on-node"})
             if (is_known(id)) return;
-        if (escalate({"voter-missing", "member-unhealthy", "disk-full", "no-link", "diverged",
-                      "non-voters"},
+        if (escalate({"member-unhealthy", "disk-full", "no-link", "diverged", "non-voters"},
                      warning) ||
+            std::ranges::any_of(found_, is_absent_voter) ||
             std::ranges::any_of(found_, is_arbiter_warning) || escalate({"catching-up"}, warning))
             return;
         add({"no-fault-tolerance", warning,
@@ -446,17 +449,17 @@ class GroupRules {
                  : "Run 'assentctl status' on the other nodes"});
     }
 
-    // Removes this group's findings with this ID, and returns their causes in one finding.
-    std::optional<Finding> take_findings(std::string_view id) {
+    // Removes the findings of this group's absent voters, and returns their causes in one finding.
+    std::optional<Finding> take_absent_voters() {
         std::optional<Finding> taken;
         Words causes;
         for (const Finding& finding : found_) {
-            if (finding.id != id) continue;
+            if (!is_absent_voter(finding)) continue;
             if (!taken) taken = Finding{.remedy = finding.remedy};
             taken->nodes.push_back(finding.nodes.front());
             causes.push_back(finding.cause);
         }
-        std::erase_if(found_, [id](const Finding& finding) { return finding.id == id; });
+        std::erase_if(found_, is_absent_voter);
         if (taken) taken->cause = join_list(causes);
         return taken;
     }
@@ -500,15 +503,15 @@ class GroupRules {
             default: break;
         }
         if (status_.lacks_confirmed_writes) return;
-        // The absence of the other nodes is then only a symptom.
-        if (is_known("corosync-hung", status_.node)) {
-            take_findings("voter-missing");
+        // This node's corosync hangs, so the absence of the other nodes is only a symptom.
+        if (is_known("no-corosync", status_.node)) {
+            take_absent_voters();
             return add({"no-writes", severity, finding.cause + " without corosync",
                         "Restart corosync if it remains unresponsive"});
         }
         const bool is_outage_known = has_finding(known_, "no-writes");
         const auto absent =
-            detail.empty() && !is_outage_known ? std::nullopt : take_findings("voter-missing");
+            detail.empty() && !is_outage_known ? std::nullopt : take_absent_voters();
         if (!absent || detail.empty()) return add(quote_message(finding, status_.reason));
         const bool is_offline = std::ranges::any_of(absent->nodes, [this](uint32_t node) {
             return !facts_.find_host(node) && !facts_.find_listed_node(node).is_in_ring() &&

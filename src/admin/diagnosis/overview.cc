@@ -16,8 +16,7 @@ using Json = nlohmann::ordered_json;
 
 std::string describe_node_state(uint32_t node, const Facts& facts, const Findings& findings) {
     const pb::Host* host = facts.find_host(node);
-    if (has_finding(findings, "no-corosync", node) || has_finding(findings, "corosync-hung", node))
-        return "no corosync";
+    if (has_finding(findings, "no-corosync", node)) return "no corosync";
     if (facts.daemon_error)
         return has_finding(findings, "no-assentd", node) ? "no assentd" : "unknown";
     const bool is_in_view = std::ranges::any_of(facts.groups, [node](const status::Status& group) {

@@ -65,8 +65,12 @@ void check_daemon(const Facts& facts, Findings& findings) {
     if (!facts.daemon_error) return;
     const pb::Reply& error = *facts.daemon_error;
     // A removed host and a host that has lost its addresses need other remedies.
-    for (const Finding& finding : findings)
-        if (finding.severity == outage && finding.id != "no-corosync") return;
+    bool is_corosync_stopped = false;
+    for (const Finding& finding : findings) {
+        if (finding.severity != outage) continue;
+        if (finding.id != "no-corosync") return;
+        is_corosync_stopped = true;
+    }
     if (error.code() == pb::TIMED_OUT || error.cause() == ASSENT_CAUSE_DAEMON_UNRESPONSIVE)
         findings.push_back({"no-assentd", outage,
                             "assentd on $NODES is running, but does not respond",
@@ -74,7 +78,7 @@ void check_daemon(const Facts& facts, Findings& findings) {
     else if (error.code() == pb::NOT_REACHABLE)
         findings.push_back({"no-assentd", outage, "assentd is not running on $NODES",
                             "Run 'systemctl start assentd', and read its log if that fails", self});
-    else if (!has_finding(findings, "no-corosync"))
+    else if (!is_corosync_stopped)
         findings.push_back(
             quote_message({"no-status", error.code() == pb::NOT_PERMITTED ? warning : outage,
                            "assentd on $NODES reports no status",
@@ -164,7 +168,7 @@ void check_replica(const status::Status& status, Findings& findings) {
                            "See \"A ledger is damaged\" in the runbook"},
                           status.ledger_damage));
     if (!status.config_problem.empty() && !status.foreign_node && !has("settings-rejected") &&
-        !has("conf-broken") && !has("assent-conf-broken") && !has("no-status"))
+        !has("conf-broken") && !has("no-status"))
         add(quote_message({"settings-rejected", warning,
                            "The configuration of assentd on $NODES needs attention",
                            "Follow that advice, or read the log of assentd there"},

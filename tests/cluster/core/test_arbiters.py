@@ -312,7 +312,7 @@ def test_arbiter_refuses_copy_of_cluster():
                 assert not copy.status()["arbiters"][0]["up_to_date"]
             for host in cluster:
                 wait_for(
-                    lambda host=host: "cluster-cloned" in get_finding_ids(host),
+                    lambda host=host: "arbiter-refuses-clone" in get_finding_ids(host),
                     20,
                     "the original to report the clone",
                     interval=0.2,
@@ -355,7 +355,7 @@ def test_arbiter_with_two_addresses_is_reported_as_duplicate():
             20,
             "assentctl check to report the duplicate",
         )
-        assert not get_finding_ids(master) & {"cluster-cloned", "arbiter-refuses-clone"}
+        assert "arbiter-refuses-clone" not in get_finding_ids(master)
         assert f"(same arbiter as {alias})" in master.show_group(as_json=False).out
         assert "under several addresses" in arbiters[0].ctl("status").stdout
 
@@ -372,4 +372,4 @@ def test_arbiter_with_and_without_port_is_reported_as_duplicate():
             20,
             "assentctl check to report the duplicate",
         )
-        assert not get_finding_ids(master) & {"cluster-cloned", "arbiter-refuses-clone"}
+        assert "arbiter-refuses-clone" not in get_finding_ids(master)

@@ -237,7 +237,7 @@ def test_master_with_slow_disk_is_replaced():
             "the status to name the slow disk",
         )
         output = master.ctl("check").out
-        assert "disk-slow" in output and f"disk of node{slow.node} needs" in output, output
+        assert "node-slow" in output and f"disk of node{slow.node} needs" in output, output
         # The new master's writes do not wait for that disk.
         shims[slow.node].block_syncs()
         result = master.put("k", "quick", timeout=60)

@@ -188,7 +188,7 @@ def test_survivor_takes_the_groups_for_which_it_is_in_sync():
         site.wait_write(1, "kv")
         site.servers[1, "etcd"].start()
         site.wait_text(1, "node2 has the latest confirmed writes", "etcd")
-        site.wait_text(1, "groups-split")
+        site.wait_text(1, "No node is in sync for all groups")
 
 
 def test_records_of_removed_and_restored_groups_do_not_block_failover():
@@ -218,8 +218,8 @@ def test_applications_stopped_on_different_nodes_are_reported():
             site.wait_write(3 - node, f"etcd{node}")
         for host in site.cluster:
             site.wait_write(host.node, "kv")
-            site.wait_text(host.node, "groups-split")
-            wait_outage_risks(host, "groups-split", "member-unhealthy")
+            site.wait_text(host.node, "No node is in sync for all groups")
+            wait_outage_risks(host, "no-fault-tolerance", "member-unhealthy")
         site.servers[1, "etcd1"].start()
         for host in site.cluster:
             wait_outage_risks(host, "member-unhealthy")

@@ -119,9 +119,9 @@ def test_check_sees_the_hazards_on_other_hosts_and_its_remedies_work():
         run_remedy(operator, beta, wait_finding(alpha, "agent-stopped"))
 
         beta.write_secret("authkey", bytes(256))
-        wait_finding(alpha, "authkeys-differ")
+        wait_finding(alpha, "files-differ")
         beta.write_secret("authkey", bytes(range(256)))
-        wait_gone(alpha, "authkeys-differ")
+        wait_gone(alpha, "files-differ")
 
         cluster.switches[1].cut(2)
         assert "link 1" in wait_finding(alpha, "link-down")["cause"]
@@ -138,6 +138,6 @@ def test_check_reports_hung_corosync():
     with Cluster(1) as cluster:
         host = cluster.start()
         host.corosync.pause()
-        assert "corosync-hung" in get_finding_ids(host)
+        assert "no-corosync" in get_finding_ids(host)
         host.corosync.resume()
-        assert "corosync-hung" not in get_finding_ids(host)
+        assert "no-corosync" not in get_finding_ids(host)

@@ -120,7 +120,7 @@ def test_remedy_restarts_a_hung_corosync():
         cluster.start()
         first = cluster[1]
         first.corosync.pause()
-        [finding] = [f for f in first.ctl("check").json["findings"] if f["id"] == "corosync-hung"]
+        [finding] = [f for f in first.ctl("check").json["findings"] if f["id"] == "no-corosync"]
         Installer(cluster).run(first, re.search("'(.*)'", finding["remedy"])[1] + "\n")
         wait_no_findings(*cluster)
 

@@ -361,7 +361,7 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         wait_for_samples('ALERTS{alertname="AssentSiteDegraded",cluster="assent-test"}')
         unlabelled = query('{__name__=~"assent_.*",cluster=""}')
         assert {sample["metric"]["instance"] for sample in unlabelled} == {targets[-1]}
-        wait_for_samples('count(ALERTS{cluster="assent-test",id="voter-missing"}) == 1')
+        wait_for_samples('count(ALERTS{cluster="assent-test",id="node-missing"}) == 1')
         prometheus.kill()
 
 

@@ -93,7 +93,7 @@ def test_hazards_of_the_hosts_appear_in_all_views():
         cluster.switches[1].cut(2)
         beta.write_secret("authkey", bytes(256))
         alpha.write_conf(alpha.read_conf() + "totem {\n")
-        wait_views(cluster, "link-down", "authkeys-differ", "conf-broken")
+        wait_views(cluster, "link-down", "files-differ", "conf-broken")
         unprivileged = beta.run(*AS_EXPORTER, beta.build.program("assentctl"), "status").stdout
         assert "corosync cannot restart on node1" in unprivileged
 
@@ -114,7 +114,7 @@ def test_stopped_services_appear_in_all_views():
         beta.agent.start()
 
         operator.systemctl(beta, "stop", "assentd")
-        wait_views([alpha], "voter-missing")
+        wait_views([alpha], "node-missing")
         wait_views([beta], "no-assentd")
         assert beta.ctl("status").rc == 69
         operator.systemctl(beta, "start", "assentd")
@@ -172,7 +172,7 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         wait_shown(r"node2 has been offline for \d+ s")
         # The status omits the duration of a failover below 50 ms.
         wait_shown(r"node2 stopped responding; node1 became master( after [\d.]+ s)?\n")
-        wait_views([alpha], "voter-missing")
+        wait_views([alpha], "node-missing")
         assert "backup completed on node2" in alpha.ctl("status", as_json=False).out
         watch.kill()
 

@@ -75,7 +75,7 @@ def test_lost_hosts_stay_closed_until_they_join_again(is_managed):
         boot(operator, beta, gamma)
         assert beta.put("color", "red", timeout=5).rc != 0
         assert ledgers[2] in wait_finding(beta, "host-removed")["cause"]
-        wait_finding(alpha, "removed-host-running")
+        assert "second quorum" in wait_finding(alpha, "host-removed")["cause"]
 
         power_off(alpha, beta, gamma)
         boot(operator, beta, gamma)
@@ -199,7 +199,7 @@ def test_hosts_that_have_removed_each_other_only_report():
         # The first comparison can use a request that an agent sent before its own recovery.
         for host in (alpha, beta):
             wait_for(
-                lambda: "each other" in wait_finding(host, "removal-conflict")["cause"],
+                lambda: "each other" in wait_finding(host, "two-clusters")["cause"],
                 40,
                 f"node {host.node} to report a mutual removal",
                 interval=0.5,

@@ -48,7 +48,7 @@ void ProblemFinder::check_assent_conf() {
         problem = failure.what();
     }
     if (!problem.empty())
-        return add_local("assent-conf-broken", Severity::warning,
+        return add_local("conf-broken", Severity::warning,
                          "assent.conf on $NODES is invalid, so assentd cannot restart: " + problem,
                          "Correct the file, and run 'systemctl reload assentd'");
     if (!facts_.cluster_settings) return;

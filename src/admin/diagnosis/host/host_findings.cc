@@ -40,7 +40,7 @@ void ProblemFinder::check_corosync() {
                                                     ? "crm cluster start"
                                                     : "systemctl start corosync"));
     if (facts_.is_corosync_unresponsive)
-        add_local("corosync-hung", Severity::warning, "corosync on $NODES does not respond",
+        add_local("no-corosync", Severity::warning, "corosync on $NODES does not respond",
                   "If that lasts longer than the formation of a ring, run 'systemctl restart "
                   "corosync' there");
     if (facts_.pacemaker.has_resources && facts_.votes &&
@@ -71,7 +71,7 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
     // error itself, provided that its check is recent.
     const pb::Host* host = facts_.find_host(node);
     const bool is_covered = node == facts_.node ? !facts_.running_conf || facts_.is_unlisted ||
-                                                      has_finding(findings_, "conf-broken")
+                                                      !facts_.file_error.empty()
                                                 : host && host->has_check();
     if (!found.agent_error().empty() && !is_covered)
         findings_.push_back(
@@ -87,11 +87,11 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
             "$NODES serves no clients: " + found.removal_notice(), release_host, {node});
     for (const pb::RemovalConflict& conflict : found.removal_conflicts()) {
         if (conflict.kind() == pb::RemovalConflict::OTHER_CLOSED)
-            add("removed-host-running", Severity::warning,
+            add("host-removed", Severity::warning,
                 "A removed host can form a second quorum: " + describe_conflict(conflict),
                 release_host);
         else
-            add("removal-conflict", Severity::danger,
+            add("two-clusters", Severity::danger,
                 "Two clusters may confirm writes: " + describe_conflict(conflict),
                 "Stop the clients of one side, and see \"A removed host returns\" in the runbook");
     }
@@ -153,14 +153,14 @@ void ProblemFinder::check_hosts() {
     }
     check_links(inspections);
     // A host may never learn that its removal was completed.
-    if (facts_.is_leaving && !has_finding(findings_, "host-removed") &&
+    if (facts_.is_leaving && !has_finding(findings_, "host-removed", facts_.node) &&
         std::ranges::none_of(facts_.groups, &status::Status::can_write))
-        add_local("host-leaving", Severity::outage,
+        add_local("host-removed", Severity::outage,
                   "$NODES has lost contact with the cluster during its removal",
                   "If 'assentctl status' on another node no longer lists it, run 'assentctl "
                   "cluster leave' on $NODES");
     if (nodes_by_key.size() > 1)
-        add("authkeys-differ", Severity::warning,
+        add("files-differ", Severity::warning,
             fmt::format("corosync's authkey on {} differs from that on {}, so the next restart or "
                         "reload splits the cluster",
                         describe_nodes(names_, nodes_by_key.begin()->second),

@@ -53,7 +53,7 @@ void ProblemFinder::check_device_with_pcs() {
     const Section& conf = facts_.file_conf ? *facts_.file_conf : conf_;
     if (!facts_.tools.has_pcs || get_value(conf, "quorum.device.model") != "assent") return;
     const auto report = [this](const std::string& problem, const char* remedy) {
-        add_local("device-pcs", Severity::warning,
+        add_local("unit-disabled", Severity::warning,
                   "'pcs cluster start' fails on $NODES, because it starts "
                   "corosync-qdevice.service, and " +
                       problem,

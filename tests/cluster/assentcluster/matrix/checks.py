@@ -43,7 +43,7 @@ def check_all_phases(deployment, host):
     deployment.log("checking after another restart")
     others = deployment.list_others(host)
     deployment.kill(host)
-    deployment.wait_reported(others[0], "voter-missing")
+    deployment.wait_reported(others[0], "node-missing")
     deployment.kill(*others)
     with deployment.watch_return(host):
         deployment.start(*deployment.hosts)

@@ -396,7 +396,7 @@ def recover_and_boot_lost_hosts(deployment, host):
         with suppress(OSError):
             deployment.create_impatient_client().put(other, "refused", "value")
             raise AssertionError(f"the removed node {other.node} has confirmed a write")
-    deployment.wait_reported(host, "removed-host-running")
+    deployment.wait_reported(host, "host-removed")
     deployment.wait_reported(host, "data-lost")
     deployment.cut_power(*others)
     # The agent may still have the second host's report, which can name a later write.

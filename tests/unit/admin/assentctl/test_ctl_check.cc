@@ -42,7 +42,7 @@ TEST_F(HealthCommands, StatusFitsOnOneScreen) {
     EXPECT_EQ(output.code, ExitCode::done);
     EXPECT_EQ(output.out, R"(shop: DEGRADED. Writes work, but another failure would stop them.
 
-  beta is offline. Start it, or see "Replace a node" in the runbook. [voter-missing]
+  beta is offline. Start it, or see "Replace a node" in the runbook. [node-missing]
 
 NODE           STATE    LINKS       GROUP  MASTER  WRITES  COPIES
 alpha          online   1 of 1      kv     alpha   yes     1 of 2

@@ -113,7 +113,7 @@ TEST(Findings, ReportsInvalidAndIgnoredKeysInAssentConf) {
     observed.assent_conf["arbiters"] = "10.0.0.2";
     EXPECT_EQ(finding_ids(observed), Ids{"settings-ignored"});
     observed.assent_conf["port"] = "none";
-    EXPECT_EQ(finding_ids(observed), Ids{"assent-conf-broken"});
+    EXPECT_EQ(finding_ids(observed), Ids{"conf-broken"});
 }
 
 constexpr int64_t kDayMs = 86'400'000, kNowMs = 20'000 * kDayMs;
@@ -141,8 +141,7 @@ TEST(Findings, ReportsWhatTheAgentsObserve) {
         {"", [](State&) {}},
         {"agent-stopped warning", [](State& s) { s.clear_inspection(); }},
         {"agent-failing warning", [](State& s) { s.mutable_inspection()->set_agent_error("x"); }},
-        {"authkeys-differ warning",
-         [](State& s) { s.mutable_inspection()->set_authkey_digest(8); }},
+        {"files-differ warning", [](State& s) { s.mutable_inspection()->set_authkey_digest(8); }},
         {"link-down warning", [](State& s) { s.mutable_inspection()->add_dead_links(); }},
         {"unit-disabled advice", [](State& s) { s.mutable_inspection()->add_disabled_units("x"); }},
         {"certificate-expires advice",

@@ -52,7 +52,7 @@ TestFacts lose_third_node(assent_cause_t cause = ASSENT_CAUSE_NONE) {
 
 TEST(Findings, ReportsLostNodeAndFailoverOnceForAllGroups) {
     TestFacts observed = lose_third_node();
-    ASSERT_EQ(finding_ids(observed), Ids{"voter-missing"});
+    ASSERT_EQ(finding_ids(observed), Ids{"node-missing"});
     EXPECT_EQ(find_problems(observed)[0].cause, "node 3 has been offline for 4 min.");
     ASSERT_EQ(evaluate(observed).events.size(), 1u);
     EXPECT_EQ(evaluate(observed).events[0].text,
@@ -79,10 +79,10 @@ TEST(Findings, KeepsTheBackupOfALostNode) {
     TestFacts observed = lose_third_node();
     observed.now_ms = 1'000'000'000;
     observed.groups[0].cluster_id = "1";
-    EXPECT_EQ(finding_ids(observed), (Ids{"voter-missing", "no-backup"}));
+    EXPECT_EQ(finding_ids(observed), (Ids{"node-missing", "no-backup"}));
     observed.lost_groups = {observed.groups[0]};
     observed.lost_groups[0].last_backup_ms = observed.now_ms - 30 * 3'600'000;
-    EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
+    EXPECT_EQ(finding_ids(observed), Ids{"node-missing"});
     observed.has_backup_timer = true;
     EXPECT_EQ(find_problems(observed).at(1).severity, Severity::warning);
 }
@@ -100,7 +100,7 @@ TEST(Findings, DoesNotBlameTheFirewallForAHungDaemon) {
     observed.status.view.online_nodes = {1, 2, 3};
     observed.status.links = {make_link(3, false)};
     observed.status.voters[2].health = status::Health::silent;
-    EXPECT_EQ(finding_ids(observed), Ids{"voter-missing"});
+    EXPECT_EQ(finding_ids(observed), Ids{"node-missing"});
 }
 
 TEST(Findings, ReportsStoppedDaemons) {
@@ -233,7 +233,7 @@ TEST(Findings, ReportsQuotasBeforeTheyAreReached) {
     observed.status.leases->bytes = 80 << 20;
     EXPECT_EQ(finding_ids(observed), Ids{"lease-quota"});
     observed.status.claims->bytes = 80 << 20;
-    EXPECT_EQ(finding_ids(observed), (Ids{"lease-quota", "lock-quota"}));
+    EXPECT_EQ(finding_ids(observed), Ids(2, "lease-quota"));
 }
 
 TEST(Findings, ReportsLedgerQuotaOnlyIfEntriesCannotBeDropped) {
@@ -260,14 +260,14 @@ TEST(Findings, ReportsSlowDisk) {
     TestFacts observed = healthy_cluster();
     observed.status.voters[0].disk = status::DiskState::slow;
     observed.status.voters[0].sync_us = 412'000;
-    EXPECT_EQ(finding_ids(observed), Ids{"disk-slow"});
+    EXPECT_EQ(finding_ids(observed), Ids{"node-slow"});
     EXPECT_NE(find_problems(observed)[0].cause.find("node 1 needs 412 ms"), std::string::npos);
 }
 
 TEST(Findings, ReportsPacketLoss) {
     TestFacts observed = healthy_cluster();
     observed.status.voters[0].packet_loss_percent = 50;
-    EXPECT_EQ(finding_ids(observed), Ids{"packet-loss"});
+    EXPECT_EQ(finding_ids(observed), Ids{"network-unstable"});
 }
 
 TEST(Findings, ReportsPathThatDropsLargePackets) {

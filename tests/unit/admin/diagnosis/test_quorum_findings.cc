@@ -130,7 +130,7 @@ TEST(Findings, ReportsQdeviceUnitThatBreaksPcs) {
     observed.tools.has_pcs = true;
     for (QdeviceUnit unit : {QdeviceUnit::missing, QdeviceUnit::masked, QdeviceUnit::unprotected}) {
         observed.tools.qdevice_unit = unit;
-        EXPECT_EQ(finding_ids(observed), Ids{"device-pcs"});
+        EXPECT_EQ(finding_ids(observed), Ids{"unit-disabled"});
     }
     observed.tools.qdevice_unit = QdeviceUnit::skipped;
     EXPECT_EQ(finding_ids(observed), Ids());
