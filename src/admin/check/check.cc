@@ -275,7 +275,9 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     if (is_installed) {
         query_pacemaker(half(), facts);
         facts.tools = detect_cluster_tools("/");
-        facts.has_backup_timer = admin::is_unit_enabled("assent-backup.timer", "timers");
+        facts.is_pacemaker_disabled =
+            exists("/run/systemd/system") && !admin::is_unit_enabled("pacemaker.service");
+        facts.backup_timer_time_ms = admin::find_backup_timer_time_ms();
         if (pb::SettingsFile copy;
             settings::read_sealed_file(admin::kSettingsCopyPath, copy) && copy.has_settings())
             facts.cluster_settings = settings::get_values(copy.settings());

@@ -223,21 +223,38 @@ void check_replica(const status::Status& status, Findings& findings) {
              "Run '$CTL debug ledger status' there to see why entries are kept"});
 }
 
+// Returns the Unix time since which a timer should have made the first backup of a group, or 0 if
+// no node has a timer. The group may be new, so any successful backup restarts that time.
+uint64_t find_backup_timer_start_ms(const Facts& facts) {
+    uint64_t start_ms = facts.check ? facts.check->backup_timer_time_ms() : 0;
+    for (const pb::Host& host : facts.reports.hosts())
+        if (const uint64_t time_ms = host.check().backup_timer_time_ms();
+            time_ms && host.node() != facts.find_own_id() && (!start_ms || time_ms < start_ms))
+            start_ms = time_ms;
+    for (const status::Status& group : facts.groups)
+        if (start_ms) start_ms = std::max(start_ms, facts.find_last_backup(group).last_backup_ms);
+    return start_ms;
+}
+
 // A node that has not reported since assentd started may have made the backups.
 void check_backups(const status::Status& status, const Facts& facts, Findings& findings) {
-    constexpr uint64_t kHourMs = 3'600'000;
+    constexpr uint64_t kHourMs = 3'600'000, kDayMs = 24 * kHourMs;
     if (status.group == kSettingsGroup || status.cluster_id.empty()) return;
     for (const status::Participant& voter : status.voters)
         if (!facts.find_host(voter.node) && !facts.find_loss_time_ms(voter.node)) return;
     const uint64_t last_ms = facts.find_last_backup(status).last_backup_ms;
     const uint64_t age_ms = facts.now_ms - std::min(last_ms, facts.now_ms);
-    const bool has_failed = last_ms && facts.check && facts.check->has_backup_timer();
-    if (age_ms < (has_failed ? 26 : 7 * 24) * kHourMs) return;
+    const uint64_t timer_ms = find_backup_timer_start_ms(facts);
+    const bool has_failed =
+        timer_ms && (last_ms ? last_ms : timer_ms) + 26 * kHourMs <= facts.now_ms;
+    if (!has_failed && age_ms < 7 * kDayMs) return;
     findings.push_back(
         {"no-backup",
          has_failed ? warning : advice,
          last_ms ? "No node has backed up $GROUPS for " + format_age(age_ms / 1000)
-                 : "No node has backed up $GROUPS",
+         : has_failed
+             ? "No backup of $GROUPS has ever succeeded, although assent-backup.timer is enabled"
+             : "No node has backed up $GROUPS",
          has_failed ? "Find the reason with 'journalctl -u assent-backup'"
                     : "Run 'assentctl backup /var/backups/assent', and enable assent-backup.timer",
          {},

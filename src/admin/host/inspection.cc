@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cstring>
@@ -53,18 +54,49 @@ int64_t find_expiry_ms(std::string_view pem) {
     return std::max<int64_t>(gnutls_x509_crt_get_expiration_time(certificate.get()), 0) * 1000;
 }
 
+// The links are examined directly, because the agent has no access to systemd.
+std::string make_wants_path(const std::string& unit, const std::string& target) {
+    return fmt::format("/etc/systemd/system/{}.target.wants/{}", target, unit);
+}
+
+// Masking a unit keeps the link that enables it. A mask in /run ends at the next boot.
+bool is_unit_masked(const std::string& unit) {
+    struct stat file {};
+    return ::stat(("/etc/systemd/system/" + unit).c_str(), &file) == 0 &&
+           (S_ISCHR(file.st_mode) || file.st_size == 0);
+}
+
+// pacemaker.service starts corosync, and assentd.service starts the agent.
+std::vector<std::string> list_disabled_units(const Section& settings) {
+    std::vector<std::string> units;
+    if (is_unit_masked("corosync.service") ||
+        !(is_unit_enabled("corosync.service") || is_unit_enabled("pacemaker.service")))
+        units.emplace_back("corosync");
+    if (!is_unit_enabled("assentd.service")) units.emplace_back("assentd");
+    if (is_unit_masked("assent-agent.service")) units.emplace_back("assent-agent");
+    if (uses_etcd(settings) && !is_unit_enabled("assent-etcd.service"))
+        units.emplace_back("assent-etcd");
+    return units;
+}
+
 }  // namespace
 
 bool uses_etcd(const Section& settings) {
     return std::ranges::count(parse_config(settings).groups, kEtcdUser, &GroupConfig::user) > 0;
 }
 
-// The link is examined directly, because the agent has no access to systemd.
 bool is_unit_enabled(const std::string& unit, const std::string& target) {
     std::error_code error;
-    return std::filesystem::is_symlink(fmt::format("/etc/systemd/system/{}.target.wants/{}", target,
-                                                   unit),
-                                       error);
+    return std::filesystem::is_symlink(make_wants_path(unit, target), error) &&
+           !is_unit_masked(unit);
+}
+
+uint64_t find_backup_timer_time_ms() {
+    const std::string unit = "assent-backup.timer";
+    struct stat link {};
+    if (::lstat(make_wants_path(unit, "timers").c_str(), &link) != 0 || is_unit_masked(unit))
+        return 0;
+    return std::max<int64_t>(link.st_mtime, 1) * 1000;
 }
 
 Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline) {
@@ -124,13 +156,9 @@ pb::HostInspection inspect_host(const Section& settings,
         result.set_removal_notice(notice.substr(0, notice.find('\n')));
     });
     // The first directory shows that systemd manages the host; see sd_booted(3).
-    if (::access("/run/systemd/system", F_OK) == 0) {
-        std::vector<std::string> units{"corosync", "assentd"};
-        if (::access(kAgentStatePath, F_OK) == 0) units.emplace_back("assent-agent");
-        if (uses_etcd(settings)) units.emplace_back("assent-etcd");
-        for (const std::string& unit : units)
-            if (!is_unit_enabled(unit + ".service")) result.add_disabled_units(unit);
-    }
+    if (::access("/run/systemd/system", F_OK) == 0)
+        for (const std::string& unit : list_disabled_units(settings))
+            result.add_disabled_units(unit);
     for (const auto& [node, link] : dead_links) {
         result.add_dead_links()->set_node(node);
         result.mutable_dead_links()->rbegin()->set_link(link);

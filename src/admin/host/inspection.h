@@ -12,8 +12,10 @@ namespace assent::admin {
 inline constexpr char kEtcdUser[] = "assent-etcd";
 bool uses_etcd(const Section& settings);
 
-// Returns whether systemd starts `unit` with `target`.
+// Returns whether systemd starts `unit` with `target`, which it does not for a masked unit.
 bool is_unit_enabled(const std::string& unit, const std::string& target = "multi-user");
+// Returns the Unix time at which assent-backup.timer was enabled, or 0 if it is not enabled.
+uint64_t find_backup_timer_time_ms();
 
 // Returns corosync's message if corosync would not start with the text `conf`. Succeeds if corosync
 // cannot be asked, which requires root, or does not respond before `deadline`. Blocks.

@@ -105,6 +105,36 @@ def test_hazards_of_the_hosts_appear_in_all_views():
         wait_views(cluster)
 
 
+def test_units_and_backups_that_would_not_survive_a_power_cut_are_warnings():
+    """The links are those that systemctl creates. The host has a private copy of /etc."""
+    with Cluster(size=1) as cluster:
+        host = cluster.start()
+
+        def list_warnings_after(commands):
+            host.run("sh", "-ec", f"cd /etc/systemd/system; {commands}")
+            findings = host.ctl("check").json["findings"]
+            return " ".join(item["cause"] for item in findings if item["severity"] != "advice")
+
+        wants, timer = "multi-user.target.wants", "timers.target.wants/assent-backup.timer"
+        host.run(
+            "sh", "-c", "rm -rf /etc/systemd; mkdir -p /run/systemd/system /etc/systemd/system"
+        )
+        host.start_monitor()
+        wait_outage_risks(host, "unit-disabled")
+        causes = list_warnings_after(f"mkdir {wants}; ln -s unit {wants}/assentd.service")
+        assert "corosync is disabled" in causes and "assentd" not in causes
+        assert not list_warnings_after(f"ln -s unit {wants}/corosync.service")
+        assert "assentd is disabled or masked" in list_warnings_after(
+            "ln -s /dev/null assentd.service"
+        )
+        assert not list_warnings_after(
+            f"rm assentd.service; mkdir timers.target.wants; ln -s unit {timer}"
+        )
+        assert "has ever succeeded" in list_warnings_after(f"touch -h -d '2 days ago' {timer}")
+        assert host.ctl("backup", f"{cluster.directory}/backups").rc == 0
+        wait_outage_risks(host)
+
+
 @pytest.mark.time_limit(400)
 def test_stopped_services_appear_in_all_views():
     with run_site() as (operator, arbiter, alpha, beta):

@@ -7,6 +7,14 @@
 
 namespace assent::diagnosis {
 
+static Finding explain_disabled_unit(const std::string& unit, uint32_t node) {
+    return {"unit-disabled",
+            Severity::warning,
+            unit + " is disabled or masked on $NODES, so it would not start after a power cut",
+            fmt::format("Run 'systemctl unmask {0}; systemctl enable {0}' there", unit),
+            {node}};
+}
+
 std::string describe_conflict(const pb::RemovalConflict& conflict) {
     const std::string host = fmt::format("node {} at {}", conflict.node(), conflict.address());
     switch (conflict.kind()) {
@@ -96,8 +104,7 @@ void ProblemFinder::check_inspection(uint32_t node, const pb::HostInspection& fo
                 "Stop the clients of one side, and see \"A removed host returns\" in the runbook");
     }
     for (const std::string& unit : found.disabled_units())
-        add("unit-disabled", Severity::advice, unit + " does not start at boot on $NODES",
-            fmt::format("Run 'systemctl enable {}' there", unit), {node});
+        findings_.push_back(explain_disabled_unit(unit, node));
     for (const auto& certificate : found.certificates()) {
         const bool has_expired = certificate.expires_ms() <= int64_t(facts_.now_ms);
         if (certificate.expires_ms() > int64_t(facts_.now_ms) + kCertificateNoticeMs) continue;
@@ -151,6 +158,8 @@ void ProblemFinder::check_hosts() {
         check_inspection(node, found);
         if (found.authkey_digest()) nodes_by_key[found.authkey_digest()].push_back(node);
     }
+    if (facts_.pacemaker.has_resources && facts_.is_pacemaker_disabled)
+        findings_.emplace_back(explain_disabled_unit("pacemaker", facts_.node)).is_local = true;
     check_links(inspections);
     // A host may never learn that its removal was completed.
     if (facts_.is_leaving && !has_finding(findings_, "host-removed", facts_.node) &&

@@ -61,7 +61,7 @@ pb::HostCheck ProblemFinder::run() {
     for (const Finding& finding : findings_) *result.add_findings() = encode_finding(finding);
     result.set_cluster_name(get_value(conf_, "totem.cluster_name"));
     result.set_node(facts_.node);
-    result.set_has_backup_timer(facts_.has_backup_timer);
+    result.set_backup_timer_time_ms(facts_.backup_timer_time_ms);
     for (const Node& node : nodes_) {
         if (!node.id) continue;
         pb::HostCheck::Node& entry = *result.add_nodes();

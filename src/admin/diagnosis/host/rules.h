@@ -88,7 +88,10 @@ struct HostFacts : Facts {
     std::optional<Section> cluster_settings = Section();
     // This host's own inspection.
     std::optional<pb::HostInspection> inspection;
-    bool has_backup_timer = false;
+    // True if systemd manages the host, and does not start Pacemaker at boot.
+    bool is_pacemaker_disabled = false;
+    // See pb::HostCheck::backup_timer_time_ms.
+    uint64_t backup_timer_time_ms = 0;
     // Each source of facts that could not be read, and the reason.
     std::map<std::string, std::string> unchecked_sources;
 };

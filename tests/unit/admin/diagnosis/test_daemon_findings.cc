@@ -83,8 +83,36 @@ TEST(Findings, KeepsTheBackupOfALostNode) {
     observed.lost_groups = {observed.groups[0]};
     observed.lost_groups[0].last_backup_ms = observed.now_ms - 30 * 3'600'000;
     EXPECT_EQ(finding_ids(observed), Ids{"node-missing"});
-    observed.has_backup_timer = true;
+    observed.backup_timer_time_ms = 1;
     EXPECT_EQ(find_problems(observed).at(1).severity, Severity::warning);
+}
+
+TEST(Findings, WarnsOfABackupTimerThatHasNeverSucceeded) {
+    constexpr uint64_t kHourMs = 3'600'000;
+    TestFacts observed = healthy_cluster();
+    observed.now_ms = 1'000 * kHourMs;
+    observed.status.cluster_id = "1";
+    observed.status.group = "new";
+    pb::HostCheck& peer = *observed.reports.mutable_hosts(1)->mutable_check();
+    peer.set_backup_timer_time_ms(observed.now_ms - 25 * kHourMs);
+    EXPECT_EQ(evaluate(observed).state, State::healthy);
+    peer.set_backup_timer_time_ms(observed.now_ms - 26 * kHourMs);
+    EXPECT_EQ(evaluate(observed).state, State::degraded);
+    EXPECT_EQ(finding_ids(observed), Ids{"no-backup"});
+    observed.groups = {observed.status};
+    observed.groups[0].group = "old";
+    observed.groups[0].last_backup_ms = observed.now_ms - kHourMs;
+    EXPECT_EQ(evaluate(observed).state, State::healthy) << "the group is newer than the backup";
+}
+
+TEST(Findings, WarnsOfADisabledPacemakerOnlyIfItHasResources) {
+    TestFacts observed = healthy_cluster();
+    observed.votes->total = 3;
+    observed.is_pacemaker_disabled = true;
+    EXPECT_EQ(finding_ids(observed), Ids());
+    observed.pacemaker.has_resources = true;
+    EXPECT_EQ(finding_ids(observed), Ids{"unit-disabled"});
+    EXPECT_EQ(evaluate(observed).state, State::degraded);
 }
 
 TEST(Findings, ReportsQuorumThatPacemakerLacksAndFailedDevice) {
