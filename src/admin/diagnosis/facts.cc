@@ -76,6 +76,15 @@ uint64_t Facts::find_loss_time_ms(uint32_t node) const {
     return time_ms;
 }
 
+bool Facts::is_blocked_by_import(const status::Status& group) const {
+    size_t count = 0;
+    for (const auto* statuses : {&groups, &peer_groups})
+        for (const status::Status& other : *statuses)
+            if (other.group == group.group && other.application.awaits_import)
+                count += std::ranges::count(group.voters, other.node, &status::Participant::node);
+    return count && 2 * count >= group.voters.size();
+}
+
 const status::Status& Facts::find_last_backup(const status::Status& group) const {
     const status::Status* last = &group;
     for (const auto* statuses : {&peer_groups, &lost_groups})

@@ -44,6 +44,9 @@ struct Facts {
     pb::HostCheck::Node find_listed_node(uint32_t node) const;
     // Returns the Unix time at which a disconnected node last reported, or 0.
     uint64_t find_loss_time_ms(uint32_t node) const;
+    // Returns whether applications that await an import keep this node's `group` from confirming
+    // any write. assentd reports that such a group can write, because it accepts the import.
+    bool is_blocked_by_import(const status::Status& group) const;
     // Returns the status of the node that has made the last known backup of this node's `group`.
     const status::Status& find_last_backup(const status::Status& group) const;
 };

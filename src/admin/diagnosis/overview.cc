@@ -85,7 +85,8 @@ void add_groups(const Facts& facts, const status::Names& names, Overview& overvi
                    voter.disk != status::DiskState::nearly_full;
         };
         overview.groups.push_back(
-            {group.group, group.master ? names.name(group.master) : "", group.can_write,
+            {group.group, group.master ? names.name(group.master) : "",
+             group.can_write && !facts.is_blocked_by_import(group),
              group.master ? uint32_t(std::ranges::count_if(group.voters, is_copy)) : 0,
              group.master ? uint32_t(group.voters.size()) : 0,
              facts.find_last_backup(group).last_backup_ms});

@@ -154,7 +154,7 @@ Finding explain_fault(status::FaultKind kind) {
 }
 
 // Applies the rules for the fields of a status that only its own node knows.
-void check_replica(const status::Status& status, Findings& findings) {
+void check_replica(const status::Status& status, const Facts& facts, Findings& findings) {
     const auto add = [&](Finding finding) {
         finding.nodes = {status.node};
         if (finding.cause.find("$GROUPS") != std::string::npos) finding.groups = {status.group};
@@ -196,7 +196,7 @@ void check_replica(const status::Status& status, Findings& findings) {
             add(finding);
     }
     if (application.awaits_import)
-        add({"import-pending", warning,
+        add({"import-pending", facts.is_blocked_by_import(status) ? outage : warning,
              "The application of $GROUPS on $NODES rejects all writes, because it has older data "
              "that was not imported",
              fmt::format("Run 'assentctl group import {}' on the node whose data you want to keep",
@@ -269,8 +269,8 @@ Findings find_problems(const Facts& facts) {
     add_host_checks(facts, findings);
     check_daemon(facts, findings);
     check_agents(facts, findings);
-    for (const status::Status& status : facts.groups) check_replica(status, findings);
-    for (const status::Status& status : facts.peer_groups) check_replica(status, findings);
+    for (const status::Status& status : facts.groups) check_replica(status, facts, findings);
+    for (const status::Status& status : facts.peer_groups) check_replica(status, facts, findings);
     for (const status::Status& status : facts.groups) {
         std::ranges::move(find_group_problems(status, facts, findings),
                           std::back_inserter(findings));

@@ -730,6 +730,13 @@ def test_import_gives_all_nodes_the_data_of_one():
             cluster.wait_master()
             assert "group import" in cluster[2].ctl("check", as_json=False, timeout=20).out
             assert cluster[3].ctl("debug", "write", input="+1").rc == 109
+
+            def reports_failing_writes():
+                health = cluster[3].ctl("check").json
+                ids = [item["id"] for item in health["findings"] if item["severity"] == "outage"]
+                return ids == ["import-pending"] and "fail" in health["summary"]
+
+            wait_for(reports_failing_writes, 30, "the summary to state that writes fail")
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
             assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"
