@@ -25,6 +25,13 @@ void add_host_checks(const Facts& facts, Findings& findings) {
                                 "$NODES is drained for maintenance",
                                 "Finish the maintenance, or run 'assentctl node resume' there",
                                 {host.node()}});
+        if (host.needs_restart())
+            findings.push_back(
+                {"not-reloaded",
+                 advice,
+                 "assentd on $NODES has accepted settings that take effect only when it restarts",
+                 "Run 'systemctl restart assentd' there, on one node at a time",
+                 {host.node()}});
         if (host.node() == facts.find_own_id()) continue;
         for (const auto& encoded : host.check().findings()) {
             if (!encoded.is_local()) continue;

@@ -450,9 +450,6 @@ void Daemon::announce_quorum() {
 std::string Daemon::report_problems() {
     std::vector<std::string> problems = cluster_problems_;
     for (std::string& text : keeper_.list_problems()) problems.push_back(std::move(text));
-    if (groups_.needs_restart())
-        problems.emplace_back(
-            "the settings have changed: restart assentd for the change to take effect");
     if (!listen_problem_.empty()) problems.push_back(listen_problem_);
     for (const std::string& text : problems)
         if (!std::ranges::count(logged_problems_, text)) log_long_error(text);
@@ -504,6 +501,7 @@ void Daemon::report_groups() {
         reports.back().set_status_ms(uint64_t(wall_now_ms()));
     }
     const bool was_in_file = host_reports_->is_in_conf_file();
+    host_reports_->set_needs_restart(groups_.needs_restart());
     host_reports_->refresh(std::move(reports), describe_host_state(),
                            keeper_.settings().document.reservation());
     if (host_reports_->is_in_conf_file() != was_in_file) announce_settings_to_groups();

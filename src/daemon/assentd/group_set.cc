@@ -178,7 +178,7 @@ void GroupSet::update(const NodeSettings& settings) {
     // Every group has the same timers, so the group of the settings must follow the others.
     const bool was_provisional =
         std::ranges::any_of(previous, [](const auto& item) { return !item.second.generation; });
-    needs_restart_ = false;
+    const bool needed_restart = std::exchange(needs_restart_, false);
     for (const auto& [name, running] : previous) {
         const auto wanted = wanted_.find(name);
         const uint32_t generation = settings::get_generation(settings.document, name);
@@ -198,6 +198,8 @@ void GroupSet::update(const NodeSettings& settings) {
             wanted->second = {running.options, running.values, wanted->second.generation};
         }
     }
+    if (needs_restart_ && !needed_restart)
+        ASSENT_NOTICE("the settings have changed: restart assentd for the change to take effect");
     for (const auto& [name, group] : wanted_) open_group(name);
 }
 

@@ -29,6 +29,8 @@ class HostReports {
     // whenever the state changes.
     void refresh(std::vector<pb::GroupReport> groups, pb::HostState state,
                  const pb::Reservation& reservation = {});
+    // Sets pb::Host::needs_restart for the following reports.
+    void set_needs_restart(bool needs_restart) { local_report_.set_needs_restart(needs_restart); }
     void on_connections(const std::vector<NodeId>& up);
     // Stores a serialized pb::Host from another node. An invalid report is ignored.
     void on_report(NodeId from, const std::string& host);

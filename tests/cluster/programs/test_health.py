@@ -135,6 +135,15 @@ def test_units_and_backups_that_would_not_survive_a_power_cut_are_warnings():
         wait_outage_risks(host)
 
 
+def test_accepted_setting_that_needs_a_restart_is_not_called_rejected():
+    with Cluster(size=1) as cluster:
+        host = cluster.start()
+        assert host.ctl("config", "set", "max_write_bytes=500000", "--yes").rc == 0
+        wait_for(lambda: "has accepted settings" in host.ctl("check").out, 30, "the advice")
+        assert host.ctl("check").json["status"] == "healthy"
+        assert host.status()["config_problem"] == ""
+
+
 @pytest.mark.time_limit(400)
 def test_stopped_services_appear_in_all_views():
     with run_site() as (operator, arbiter, alpha, beta):
