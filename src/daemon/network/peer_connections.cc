@@ -293,14 +293,16 @@ std::vector<status::Link> PeerConnections::states() const {
 
 // Starts a non-blocking connect() to one of the peer's addresses. On failure, returns an empty Fd
 // and sets errno.
-Fd PeerConnections::start_connecting(const Peer& peer, size_t address_index) {
+Fd PeerConnections::start_connecting(const Peer& peer, size_t address_index,
+                                     bool is_segment_probe) {
     const Address& address = peer.addresses[address_index];
     const int family = address.family();
     Fd socket = SpareFds::instance().open(
         [=] { return ::socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0); });
     if (!socket) return socket;
     tune_tcp(socket.get());
-    if (peer.small_segments_address == address) use_small_segments(socket.get());
+    if (peer.small_segments_address == address && !is_segment_probe)
+        use_small_segments(socket.get());
     if (const auto source = peer.sources.find(address.ip()); source != peer.sources.end())
         bind_source(socket.get(), source->second);
     if (::connect(socket.get(), address.data(), address.size()) == 0 || errno == EINPROGRESS)
@@ -489,6 +491,29 @@ void PeerConnections::handle_stall(Peer& peer, const std::string& reason) {
     schedule_reconnect(peer, reason);
 }
 
+// Packet loss can stall a connection in the same way as a low MTU. A probe therefore sends full
+// segments on a connection of its own, and an acknowledgement of the first one refutes the low MTU.
+// The bytes announce an oversized frame, so the peer closes that connection without a message.
+void PeerConnections::probe_large_segments(Peer& peer, int64_t now) {
+    constexpr int64_t kProbeIntervalUs = 5'000'000;
+    constexpr size_t kJumboFrameBytes = 9'000;
+    Peer::SegmentProbe& probe = peer.segment_probe;
+    const int fd = probe.socket.get();
+    if (!peer.is_up || !peer.uses_small_segments()) {
+        probe = {};
+    } else if (probe.sent_bytes && unacknowledged_bytes(fd) < probe.sent_bytes) {
+        ASSENT_NOTICE("connection to {:node} at {}: the path carries large packets again",
+                      peer.node, peer.address().text());
+        peer.small_segments_address.reset();
+    } else if (now - probe.start_us >= kProbeIntervalUs) {
+        probe = {start_connecting(peer, peer.address_index, /*is_segment_probe=*/true), now};
+    } else if (probe.socket && !probe.sent_bytes && is_connected(fd)) {
+        const std::string bytes(kJumboFrameBytes, '\x7f');
+        probe.sent_bytes =
+            std::max<ssize_t>(::send(fd, bytes.data(), bytes.size(), MSG_NOSIGNAL), 0);
+    }
+}
+
 void PeerConnections::check_liveness(Peer& peer, int64_t now) {
     if (!peer.stream) return;
     if (!peer.is_up) {
@@ -528,6 +553,7 @@ void PeerConnections::tick() {
         peer->last_progress_us += lateness_us;
         if (peer->ping_sent_us) peer->ping_sent_us += lateness_us;
         probe_preferred_address(*peer, now);
+        probe_large_segments(*peer, now);
         check_liveness(*peer, now);
     }
     std::erase_if(incoming_, [&](auto& item) {

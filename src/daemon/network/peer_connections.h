@@ -144,7 +144,8 @@ class PeerConnections {
 
     void open_listeners();
     template <typename Push> bool push_or_hold(NodeId to, size_t payload_bytes, Push&& push);
-    static Fd start_connecting(const Peer& peer, size_t address_index);
+    static Fd start_connecting(const Peer& peer, size_t address_index,
+                               bool is_segment_probe = false);
     void connect(Peer& peer);
     void probe_preferred_address(Peer& peer, int64_t now);
     void assess_failback(Peer& peer) const;
@@ -155,6 +156,7 @@ class PeerConnections {
     void handle_acceptor_proof(Peer& peer, std::string_view payload);
     void send_ping(Peer& peer, int64_t now);
     void check_liveness(Peer& peer, int64_t now);
+    void probe_large_segments(Peer& peer, int64_t now);
     void handle_stall(Peer& peer, const std::string& reason);
     void handle_handshake_timeout(Peer& peer);
     void accept(Fd socket, const Address& from);

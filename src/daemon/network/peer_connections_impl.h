@@ -106,6 +106,12 @@ struct PeerConnections::Peer {
     // The address whose path was found to drop large packets.
     std::optional<Address> small_segments_address;
     bool uses_small_segments() const { return small_segments_address == address(); }
+    // A separate connection to that address, which tests whether the path still drops them.
+    struct SegmentProbe {
+        Fd socket;
+        int64_t start_us = 0;
+        size_t sent_bytes = 0;
+    } segment_probe;
     std::string last_error;
     PeerTraffic traffic;
     Loop::TimerId reconnect_timer = 0;

@@ -355,3 +355,14 @@ def test_links_adapt_to_path_mtu_black_hole():
         assert master.put("large", "x" * 20_000).rc == 0
         assert "path-mtu" in master.ctl("check").out
         print(f"# the first write took {first.seconds:.1f} s")
+
+        def count_open_probes():
+            """A probe whose segments are dropped stays in the send queue."""
+            sockets = master.run("ss", "-Htn", "dport", "5407").stdout
+            return len(re.findall(r"^\S+ +0 +900[01] ", sockets, re.M))
+
+        wait_for(lambda: count_open_probes() >= 2, 30, "a probe of each path")
+        assert "path-mtu" in master.ctl("check").out
+        # The paths are now those of a network whose packet loss has ended.
+        cluster.switch.heal()
+        wait_for(lambda: "path-mtu" not in master.ctl("check").out, 30, "the finding to end")
