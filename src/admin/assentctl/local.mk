@@ -1,6 +1,6 @@
 noinst_LIBRARIES += src/admin/assentctl/libassent_ctl.a
 ctl_sources = \
-	$(text_sources) \
+	$(text_sources) $(report_sources) \
 	src/admin/assentctl/backup/backup.cc \
 	src/admin/assentctl/backup/quarantine.cc src/admin/assentctl/backup/quarantine.h \
 	src/admin/assentctl/command.cc src/admin/assentctl/command.h \

@@ -1,6 +1,6 @@
 noinst_LIBRARIES += src/arbiter/arbiterctl/libassent_arbiterctl.a
 arbiterctl_sources = \
-	$(text_sources) \
+	$(text_sources) $(report_sources) \
 	src/arbiter/arbiterctl/status_text.cc src/arbiter/arbiterctl/status_text.h
 nodist_src_arbiter_arbiterctl_libassent_arbiterctl_a_SOURCES = \
 	src/arbiter/arbiterctl/libassent_arbiterctl_a.parts.cc

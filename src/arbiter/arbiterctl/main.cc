@@ -6,6 +6,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <filesystem>
 #include <iostream>
 #include <string>
 #include <vector>
@@ -16,6 +17,7 @@
 #include "common/base/descriptors.h"
 #include "common/base/failure.h"
 #include "common/base/version.h"
+#include "common/text/report.h"
 
 namespace assent::arbiterctl {
 namespace {
@@ -24,6 +26,7 @@ constexpr const char* kCommandsHelp =
     "Commands:\n"
     "  status, list    show the clusters, their in-sync sets, and the effect of stopping the "
     "arbiter\n"
+    "  report          print the status, the logs and the state of this host for troubleshooting\n"
     "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
     "  add -           add a cluster; reads the output of 'assentctl arbiter key' from standard "
     "input\n"
@@ -96,8 +99,32 @@ pb::ArbiterControl build_request(const std::vector<std::string>& command) {
     return request;
 }
 
+void print_output(const std::string& text) {
+    if (std::fwrite(text.data(), 1, text.size(), stdout) != text.size() || std::fflush(stdout) != 0)
+        throw Failure(fmt::format("cannot write to standard output: {}", std::strerror(errno)));
+}
+
+// Works even if the daemon is stopped or hangs, in which case the status is the error message.
+std::string collect_report(const std::string& socket) {
+    std::error_code ignored;
+    const std::string self = std::filesystem::read_symlink("/proc/self/exe", ignored);
+    ctl::CommandCollector collector(/*limit_s=*/10);
+    collector.start("version.txt", {self, "--version"});
+    collector.start("status.txt", {self, "-s", socket, "status"});
+    collector.start("records.txt", {self, "-s", socket, "-o", "json", "status"});
+    collector.start("options.txt", {"grep", "^[^#]", "/etc/default/assent-arbiterd"});
+    collector.start_host_queries("/var/lib/assent-arbiter");
+    ctl::ReportFiles files;
+    collector.finish(files);
+    return ctl::concatenate_files(files);
+}
+
 int run(int argc, char** argv) {
     const Arguments arguments = parse_arguments(argc, argv);
+    if (arguments.command == std::vector<std::string>{"report"}) {
+        print_output(collect_report(arguments.socket));
+        return 0;
+    }
     pb::ArbiterControl request = build_request(arguments.command);
     request.set_force(arguments.is_forced);
     const pb::ArbiterControlReply reply = arbiter::send_control_request(arguments.socket, request);
@@ -115,8 +142,7 @@ int run(int argc, char** argv) {
             "removed: {} ({} groups). If the cluster's configuration still lists this arbiter, "
             "remove that entry.\n",
             display_name(reply.cluster().cluster()), reply.cluster().groups_size());
-    if (std::fputs(text.c_str(), stdout) < 0 || std::fflush(stdout) != 0)
-        throw Failure(fmt::format("cannot write to standard output: {}", std::strerror(errno)));
+    print_output(text);
     return 0;
 }
 

@@ -2,3 +2,4 @@
 text_sources = \
 	src/common/text/encoding.cc src/common/text/encoding.h \
 	src/common/text/table.cc src/common/text/table.h
+report_sources = src/common/text/report.cc src/common/text/report.h

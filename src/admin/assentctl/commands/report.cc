@@ -9,8 +9,6 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <future>
-#include <map>
 #include <nlohmann/json.hpp>
 #include <sstream>
 
@@ -21,8 +19,8 @@
 #include "admin/assentctl/table.h"
 #include "common/base/clock.h"
 #include "common/base/files.h"
-#include "common/base/process.h"
 #include "common/tar/tar_file.h"
+#include "common/text/report.h"
 #include "proto/host.pb.h"
 
 namespace assent::ctl {
@@ -31,41 +29,11 @@ namespace {
 namespace fs = std::filesystem;
 using Words = std::vector<std::string>;
 
-constexpr size_t kMaxReportFileBytes = 16u << 20;
-
 // Returns the contents of a file, or an error message if the file cannot be read.
 std::string read_file_or_error(const std::string& path) {
     const auto text = read_file(path, kMaxReportFileBytes);
     return text ? text->value_or(path + " does not exist\n") : text.error() + "\n";
 }
-
-// Maps the name of each file in the report to its contents.
-using ReportFiles = std::map<std::string, std::string>;
-
-// Runs commands in parallel and collects their output. Each command has a time limit, because the
-// service that it queries may hang.
-class CommandCollector {
-  public:
-    explicit CommandCollector(double limit_s) : limit_(limit_s) {}
-
-    void start(const std::string& file, const Words& command) {
-        outputs_[file] = std::async(std::launch::async, [command, limit = limit_] {
-            const auto program =
-                capture_program(command,
-                                {.timeout = limit, .max_output_bytes = kMaxReportFileBytes});
-            if (!program) return program.error() + "\n";
-            return program->output + (program->status ? "" : "(killed at the time limit)\n");
-        });
-    }
-    // Waits for all commands, and stores the combined standard output and error of each in `files`.
-    void finish(ReportFiles& files) {
-        for (auto& [file, output] : outputs_) files[file] = output.get();
-    }
-
-  private:
-    const std::chrono::duration<double> limit_;
-    std::map<std::string, std::future<std::string>> outputs_;
-};
 
 // Creates the tar.gz file `path`, and removes it again if it cannot be completed.
 void write_report(const ReportFiles& files, const std::string& path) {
@@ -81,14 +49,6 @@ void write_report(const ReportFiles& files, const std::string& path) {
         ::unlink(path.c_str());
         throw;
     }
-}
-
-std::string concatenate_files(const ReportFiles& files) {
-    std::string combined;
-    for (const auto& [name, text] : files) {
-        if (!name.ends_with(".json")) combined += fmt::format("==== {}\n{}\n", name, text);
-    }
-    return combined;
 }
 
 // Makes `name` safe for use in a file name, because it may come from another node.
@@ -167,18 +127,7 @@ void start_host_queries(CommandCollector& collector) {
     collector.start("corosync-cmap.txt", {"corosync-cmapctl"});
     collector.start("corosync-quorum.txt", {"corosync-quorumtool", "-s"});
     collector.start("corosync-links.txt", {"corosync-cfgtool", "-n"});
-    collector.start(
-        "host.txt",
-        {"sh", "-c",
-         "date; uname -a; uptime; free -m; df -h /var/lib/assent; ls -lR /var/lib/assent"});
-    collector.start("journal.txt",
-                    {"journalctl", "--no-pager", "-o", "short-iso-precise", "-n", "20000", "-t",
-                     "assentd", "-t", "assent-agent", "-t", "assent-arbiterd", "-t", "corosync"});
-    // Also search the syslog files, because some hosts have no journal.
-    collector.start("syslog.txt",
-                    {"sh", "-c",
-                     "grep -shE ' (assentd|assent-agent|assent-arbiterd|corosync)\\[' "
-                     "/var/log/syslog /var/log/messages | tail -n 20000"});
+    collector.start_host_queries("/var/lib/assent");
 }
 
 // Works even if assentd or corosync is not running, in which case the affected files contain the
@@ -217,7 +166,8 @@ struct Report : Command {
                 ? "no status, because assentd did not respond"
                 : fmt::format("the status of nodes {}", coverage.names.join(coverage.nodes));
         return {fmt::format("done: {} contains the logs and configuration of this host and {}. It "
-                            "includes names and addresses, but no keys or application data\n",
+                            "includes names, addresses and Pacemaker's log, but none of assent's "
+                            "keys or application data\n",
                             path, statuses),
                 {{"file", path}, {"nodes", coverage.nodes}}};
     }
