@@ -151,6 +151,13 @@ TEST(Findings, ReportsQuorumDeviceThatDoesNotVote) {
     EXPECT_EQ(finding_ids(observed), Ids());
 }
 
+TEST(Findings, SingleNodeNeedsNoVoteOfItsDevice) {
+    TestFacts observed = healthy_cluster(1);
+    set_key(observed, "quorum.device.model", "assent");
+    observed.device_problem = "its vote is not counted. Reload corosync";
+    EXPECT_EQ(finding_ids(observed), Ids());
+}
+
 TEST(Findings, ReportsQuorumThatRemainsFromLargerCluster) {
     TestFacts observed = healthy_cluster();
     observed.votes = VoteCounts{3, 3, 3, 3};
