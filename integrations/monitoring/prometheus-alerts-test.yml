@@ -71,20 +71,64 @@ tests:
       - {series: 'assent_fleet_can_store{instance="b"}', values: 1x69 0}
       - {series: 'assent_fleet_can_store{instance="c"}', values: 0x70}
       - {series: 'assent_site_state{instance="a",cluster="shop",site="1",state="dark"}', values: 1x70}
-      - {series: 'assent_site_state{instance="b",cluster="shop",site="1",state="blocked"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="1",state="dark"}', values: 1x70}
       - {series: 'assent_site_state{instance="a",cluster="shop",site="2",state="dark"}', values: 1x70}
       - {series: 'assent_site_state{instance="b",cluster="shop",site="2",state="healthy"}', values: 1x70}
-      - {series: 'assent_site_state{instance="a",cluster="shop",site="3",state="one-node"}', values: 1x70}
-      - {series: 'assent_site_state{instance="b",cluster="shop",site="3",state="one-node"}', values: 1x70}
-      - {series: 'assent_site_state{instance="a",cluster="shop",site="4",state="healthy"}', values: 1x70}
-      - {series: 'assent_site_state{instance="b",cluster="shop",site="4",state="unknown"}', values: 1x70}
-      - {series: 'assent_site_state{instance="a",cluster="shop",site="5",state="new"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="a",cluster="shop",site="3",id="disk-full",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="b",cluster="shop",site="3",id="disk-full",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="a",cluster="shop",site="4",id="disk-full",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="a",cluster="shop",site="5",id="no-writes",severity="outage"}', values: 1x70}
     promql_expr_test:
       - expr: *firing
         eval_time: 70m
         exp_samples:
           - {labels: '{alertname="AssentArbiterDown",instance="c",severity="critical"}', value: 1}
-          - {labels: '{alertname="AssentSiteDown",cluster="shop",site="1",severity="critical"}', value: 1}
-          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="2",severity="warning"}', value: 1}
-          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="3",severity="warning"}', value: 1}
-          - {labels: '{alertname="AssentSiteDegraded",cluster="shop",site="5",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentSiteDark",cluster="shop",site="1",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentWarning",cluster="shop",site="3",id="disk-full",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentWarning",cluster="shop",site="4",id="disk-full",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentOutage",cluster="shop",site="5",id="no-writes",severity="critical"}', value: 1}
+
+  - name: a cause fires once, although two nodes and their arbiter report it
+    interval: 1m
+    input_series:
+      - {series: 'assent_finding{instance="mail1",cluster="mail",id="no-corosync",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{instance="mail2",cluster="mail",id="no-corosync",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="a",cluster="mail",site="1",id="no-corosync",severity="outage"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="a",cluster="shop",site="2",id="arbiter-missing",severity="warning"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="AssentOutage",cluster="mail",id="no-corosync",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentWarning",cluster="shop",site="2",id="arbiter-missing",severity="warning"}', value: 1}
+
+  - name: an arbiter that has lost its uplink fires once
+    interval: 1m
+    input_series:
+      - {series: 'assent_fleet_isolated{instance="a"}', values: 1x70}
+      - {series: 'assent_fleet_isolated{instance="b"}', values: 0x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="1",state="dark"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="2",state="dark"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="3",state="dark"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="3",state="healthy"}', values: 1x70}
+      - {series: 'assent_site_finding{instance="b",cluster="shop",site="3",id="arbiter-missing",severity="advice"}', values: 1x70}
+      - {series: 'assent_finding{instance="mail1",cluster="mail",id="arbiter-missing",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_state{instance="b",cluster="shop",site="4",state="dark"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="AssentArbiterIsolated",instance="a",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentSiteDark",cluster="shop",site="4",severity="critical"}', value: 1}
+
+  - name: an arbiter that Prometheus cannot reach either fires once
+    interval: 1m
+    input_series:
+      - {series: 'up{job="assent",instance="a"}', values: 1x5 0x65}
+      - {series: 'assent_fleet_up{job="assent",instance="a"}', values: 1x5 stale}
+      - {series: 'assent_finding{instance="mail1",cluster="mail",id="arbiter-missing",severity="warning"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="AssentExporterDown",job="assent",instance="a",severity="warning"}', value: 1}

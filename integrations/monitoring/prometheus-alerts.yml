@@ -1,32 +1,51 @@
 # Alert rules for the metrics of assent-exporter(8). Add this file to rule_files in prometheus.yml,
 # and scrape every node and every arbiter.
 groups:
-  # A finding raises one alert per cluster, regardless of how many nodes report it.
+  # A finding raises one alert per cluster, regardless of how many nodes and arbiters report it.
   - name: assent
     rules:
+      # The arbiters that have an alert of their own, which explains the findings of their sites.
+      - record: assent:failed_arbiter
+        expr: >-
+          assent_fleet_can_store == 0 or assent_fleet_isolated == 1
+          or last_over_time(assent_fleet_up[1d]) and on (job, instance) up == 0
+      # The findings of the scraped nodes, and those that only an arbiter can show, as behind NAT.
+      - record: assent:finding
+        expr: >-
+          count by (job, cluster, id, severity) (assent_finding)
+          or count by (cluster, site, id, severity)
+          (assent_site_finding unless on (cluster, id) assent_finding)
       - alert: AssentOutage
-        expr: count by (job, cluster, id) (assent_finding{severity="outage"})
+        expr: count without (severity) (assent:finding{severity="outage"})
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "A node of {{ $labels.cluster }} serves no clients: {{ $labels.id }}"
           description: &status "Run 'assentctl status' on its nodes to see the cause and remedy."
       - alert: AssentDanger
-        expr: count by (job, cluster, id) (assent_finding{severity="danger"})
+        expr: count without (severity) (assent:finding{severity="danger"})
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has data at risk: {{ $labels.id }}"
           description: *status
       - alert: AssentWarning
-        expr: count by (job, cluster, id) (assent_finding{severity="warning"})
+        expr: >-
+          count without (severity) (assent:finding{severity="warning"})
+          unless ignoring (severity) assent:finding{severity=~"outage|danger"}
+          unless ignoring (severity)
+          (assent:finding{id=~"arbiter-(missing|disk)"} and on () assent:failed_arbiter)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} is degraded: {{ $labels.id }}"
           description: *status
       - alert: AssentAdvice
-        expr: count by (job, cluster, id) (assent_finding{severity="advice"})
+        expr: >-
+          count without (severity) (assent:finding{severity="advice"})
+          unless ignoring (severity) assent:finding{severity!="advice"}
+          unless ignoring (severity)
+          (assent:finding{id=~"arbiter-(missing|disk)"} and on () assent:failed_arbiter)
         for: 1h
         labels: {severity: info}
         annotations:
@@ -60,8 +79,7 @@ groups:
           summary: "{{ $labels.cluster }}: the master changes frequently"
           description: "The log of assentd shows the reason for each election."
 
-  # A site raises one alert, regardless of how many arbiters it has. It is down only if none of them
-  # reports a better state.
+  # A site is dark only if none of its arbiters is in contact with it.
   - name: assent-fleet
     rules:
       - alert: AssentArbiterDown
@@ -71,21 +89,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the arbiter is stopped, hangs or cannot store votes"
           description: "Run 'assent-arbiterctl status' on that host."
-      - alert: AssentSiteDown
-        expr: >-
-          count by (cluster, site) (assent_site_state{state=~"dark|blocked"})
-          unless on (site) assent_site_state{state=~"one-node|degraded|healthy"}
+      - alert: AssentArbiterIsolated
+        expr: assent_fleet_isolated == 1
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }} ({{ $labels.site }}) is dark or cannot write"
-          description: &fleet "The arbiter's page and 'assent-arbiterctl status' show the reason."
-      - alert: AssentSiteDegraded
+          summary: "{{ $labels.instance }}: most sites of the arbiter are dark"
+          description: "Check the uplink of that host. Its page lists the dark sites."
+      - alert: AssentSiteDark
         expr: >-
-          count by (cluster, site) (assent_site_state{state!~"healthy|unknown"})
-          unless on (site) ALERTS{alertname="AssentSiteDown",alertstate="firing"}
-        for: 10m
-        labels: {severity: warning}
+          count by (cluster, site)
+          (assent_site_state{state="dark"} unless on (job, instance) assent_fleet_isolated == 1)
+          unless on (site) assent_site_state{state!="dark"}
+        for: 2m
+        labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster }} ({{ $labels.site }}) has reduced redundancy"
-          description: *fleet
+          summary: "{{ $labels.cluster }} ({{ $labels.site }}) does not reach its arbiter"
+          description: "Check the site's power and uplink. It may still work locally."

@@ -3,11 +3,13 @@
 // usage: assent-test-sites NAME:NODES...
 //
 // NODES has one letter for each of up to five nodes:
-//   s  is in sync and ready
-//   b  is behind, and therefore not in sync
-//   a  is in sync, but lacks the application of the group "orders"
-//   x  is in sync, but does not connect
-//   -  is not in sync, and does not connect
+//   s  reports a healthy cluster
+//   b  reports the advice no-backup
+//   f  reports the warning disk-full
+//   m  reports the warning node-missing
+//   l  reports the danger data-lost
+//   o  reports the outage no-writes
+//   -  does not connect
 #include <fmt/format.h>
 
 #include <list>
@@ -21,7 +23,18 @@ namespace assent {
 namespace {
 
 constexpr const char* kNodeNames[] = {"alpha", "beta", "gamma", "delta", "epsilon"};
-constexpr const char* kGroupNames[] = {"_settings", "kv", "orders"};
+
+status::Verdict make_verdict(char kind) {
+    using status::ClusterState, status::Severity;
+    switch (kind) {
+        case 'b': return {ClusterState::healthy, {{"no-backup", Severity::advice}}};
+        case 'f': return {ClusterState::degraded, {{"disk-full", Severity::warning}}};
+        case 'm': return {ClusterState::degraded, {{"node-missing", Severity::warning}}};
+        case 'l': return {ClusterState::danger, {{"data-lost", Severity::danger}}};
+        case 'o': return {ClusterState::outage, {{"no-writes", Severity::outage}}};
+        default: return {ClusterState::healthy};
+    }
+}
 
 class SimulatedNode {
   public:
@@ -31,27 +44,12 @@ class SimulatedNode {
           client_(
               loop, "127.0.0.1:5409", key,
               {.cluster_name = site, .node = NodeId(id), .response_timeout_us = 30'000'000},
-              [this](bool, ArbiterId, const std::string&) {
-                  for (const auto& request : sets_) client_.send_request(request);
-              },
+              [](bool, ArbiterId, const std::string&) {},
               [](const wire::ArbiterResponseFrame&) {}) {
-        const char kind = kinds[id - 1];
-        InSyncSet set{Epoch(1), 1, {}};
-        wire::NodeSummary summary;
-        for (uint32_t node = 1; node <= kinds.size(); ++node) {
-            summary.voters[node] = kNodeNames[node - 1];
-            if (kinds[node - 1] != 'b' && kinds[node - 1] != '-')
-                set.voter_ids.push_back({NodeId(node), LedgerId(node)});
-        }
         report_.report.emplace();
-        for (const std::string group : kGroupNames) {
-            const ClusterId cluster{1, sets_.size() + 1};
-            const bool is_ready = kind != 'a' || group != "orders";
-            sets_.push_back({1, cluster, group, set, /*probe_reply=*/0, /*is_overdue=*/true});
-            report_.report->push_back({cluster, LedgerId(id), is_ready});
-            if (!is_ready) summary.unwritable_groups.insert(group);
-        }
-        report_.summary = summary;
+        report_.summary = wire::NodeSummary{{}, make_verdict(kinds[id - 1])};
+        for (uint32_t node = 1; node <= kinds.size(); ++node)
+            report_.summary->names[node] = kNodeNames[node - 1];
         report_periodically();
     }
 
@@ -63,7 +61,6 @@ class SimulatedNode {
 
     Loop& loop_;
     net::ArbiterClient client_;
-    std::vector<wire::ArbiterRequestFrame> sets_;
     wire::ArbiterRequestFrame report_;
 };
 
@@ -84,7 +81,7 @@ int main(int argc, char** argv) {
         const size_t colon = site.rfind(':');
         const std::string kinds = site.substr(colon + 1, std::size(kNodeNames));
         for (uint32_t id = 1; id <= kinds.size(); ++id)
-            if (kinds[id - 1] != 'x' && kinds[id - 1] != '-')
+            if (kinds[id - 1] != '-')
                 nodes.emplace_back(loop, key, site.substr(0, colon), kinds, id);
     }
     loop.run();

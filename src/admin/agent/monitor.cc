@@ -27,6 +27,17 @@ static StatusKeys make_health_keys(diagnosis::Overview overview) {
             {"health.updated_ms", overview.time_ms}};
 }
 
+static pb::Verdict make_verdict(const diagnosis::Overview& overview) {
+    pb::Verdict verdict;
+    verdict.set_state(uint32_t(overview.state));
+    for (const diagnosis::Finding& finding : overview.findings) {
+        pb::Verdict::Finding& encoded = *verdict.add_findings();
+        encoded.set_id(finding.id);
+        encoded.set_severity(uint32_t(finding.severity));
+    }
+    return verdict;
+}
+
 void Monitor::run() {
     for (std::string last_error;; std::this_thread::sleep_for(admin::Seconds(2))) {
         try {
@@ -63,10 +74,12 @@ void Monitor::publish_findings() {
             !previous.contains(finding.id()))
             finding.set_is_local(false);
     }
+    const diagnosis::Overview overview = make_overview(facts);
+    *facts.check->mutable_verdict() = make_verdict(overview);
     admin::write_file(
         {.path = settings::kCheckPath, .contents = settings::seal_message(*facts.check)});
     if (facts.running_conf)
-        write_status_keys_until(make_health_keys(make_overview(facts)),
+        write_status_keys_until(make_health_keys(overview),
                                 admin::deadline_after(admin::Seconds(2)));
     const std::lock_guard lock(mutex_);
     dead_links_ = facts.dead_links;

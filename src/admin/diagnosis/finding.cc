@@ -67,11 +67,6 @@ void finish_sentence(std::string& text, const Finding& finding, const status::Na
 
 }  // namespace
 
-const char* to_string(Severity severity) {
-    constexpr const char* kNames[] = {"outage", "danger", "warning", "advice"};
-    return kNames[size_t(severity)];
-}
-
 bool has_finding(const Findings& findings, std::string_view id, uint32_t node) {
     return std::ranges::any_of(findings, [&](const Finding& finding) {
         return finding.id == id && (!node || status::has_node(finding.nodes, node));

@@ -6,23 +6,12 @@
 #include <vector>
 
 #include "common/status/status.h"
+#include "common/status/verdict.h"
 #include "proto/host.pb.h"
 
 namespace assent::diagnosis {
 
-// From most to least severe. Hosts exchange the numbers.
-enum class Severity : uint8_t {
-    // This node cannot serve its clients now.
-    outage,
-    // Writes were lost, replicas differ, two partitions can both stay active, or unauthorized hosts
-    // can gain access.
-    danger,
-    // The cluster works, but a part has failed, or will fail at the next reload or restart.
-    warning,
-    // The setup can be improved, or a condition is expected to pass by itself.
-    advice,
-};
-const char* to_string(Severity severity);
+using status::Severity;
 
 // A rule writes $NODES, $GROUPS and $CTL for the nodes, the groups and "assentctl -g GROUP", so that
 // equal causes can be merged. It omits the final periods.

@@ -211,11 +211,6 @@ std::string dump_line(const Json& json) {
 
 }  // namespace
 
-const char* to_string(State state) {
-    constexpr const char* kNames[] = {"outage", "danger", "degraded", "healthy", "unknown"};
-    return kNames[size_t(state)];
-}
-
 Overview make_overview(const Facts& facts) {
     const status::Names names = facts.collect_names();
     Overview overview;

@@ -7,9 +7,7 @@
 
 namespace assent::diagnosis {
 
-// The state follows from the most severe finding. It is `unknown` if no status was available.
-enum class State : uint8_t { outage, danger, degraded, healthy, unknown };
-const char* to_string(State state);
+using State = status::ClusterState;
 
 // doc/reference/status-json.md describes the fields. Escape all strings for display.
 struct Overview {

@@ -26,16 +26,13 @@ struct SiteStyle {
 constexpr SiteStyle kSiteStyles[] = {
     {pb::Site::DARK, "bad", "Dark",
      "The site is off or cut off, and may still work locally. Check its power and uplink."},
-    {pb::Site::BLOCKED, "bad", "Blocked",
-     "No node in contact can serve a group. Run 'assentctl status' at the site."},
-    {pb::Site::ONE_NODE, "warning", "One node",
-     "Another failure may stop the site. Bring its other nodes back."},
-    {pb::Site::DEGRADED, "busy", "Degraded",
-     "A node or the setup needs attention. Run 'assentctl status' at the site."},
-    {pb::Site::UNKNOWN, "quiet", "Unknown", "The state appears within a few seconds."},
-    {pb::Site::NEW, "quiet", "New",
-     "The arbiter does not protect the site yet. Check that its nodes can connect."},
-    {pb::Site::HEALTHY, "good", "Healthy", "All known nodes are in contact, in sync and ready."}};
+    {pb::Site::OUTAGE, "bad", "Outage",
+     "A node cannot serve its clients. Run 'assentctl status' at the site."},
+    {pb::Site::DANGER, "bad", "Danger", "Data is at risk. Run 'assentctl status' at the site."},
+    {pb::Site::DEGRADED, "warning", "Degraded",
+     "The site works, but needs attention. Run 'assentctl status' at the site."},
+    {pb::Site::UNKNOWN, "quiet", "Unknown", "A node has not reported its verdict."},
+    {pb::Site::HEALTHY, "good", "Healthy", "The nodes report nothing worse than advice."}};
 
 struct FleetHeadline {
     const char* css_class;
@@ -58,39 +55,46 @@ FleetHeadline make_fleet_headline(const FleetSample& fleet) {
         return {"bad", "The arbiter cannot store votes",
                 "The sites may not survive the loss of a node. Check the disk: " +
                     fleet.status.disk_problem() + "."};
-    const int total = fleet.status.sites_size(), unknown = count_sites(fleet, pb::Site::UNKNOWN);
+    const int total = fleet.status.sites_size();
     if (!total)
         return {"quiet", "The arbiter has no sites yet",
                 "Run 'assent-arbiterctl token' here, and then 'assentctl arbiter add' at a site."};
-    if (unknown) return {"quiet", "The arbiter has just started", "The sites are reconnecting."};
+    if (is_isolated(fleet))
+        return {"bad", "The arbiter may be cut off",
+                fmt::format("{} of {} sites are dark, so check the arbiter's own network first.",
+                            count_sites(fleet, pb::Site::DARK), total)};
     const int affected = total - count_sites(fleet, pb::Site::HEALTHY);
     if (!affected)
         return {"good",
                 total == 1 ? "The site is healthy" : fmt::format("All {} sites are healthy", total),
                 ""};
-    const bool is_isolated = total > 1 && count_sites(fleet, pb::Site::DARK) == total;
-    return {fleet.status.sites(0).state() <= pb::Site::BLOCKED ? "bad" : "warning",
+    return {fleet.status.sites(0).state() <= pb::Site::DANGER ? "bad" : "warning",
             total == 1 ? "The site needs attention"
                        : fmt::format("{} of {} sites need{} attention", affected, total,
                                      affected == 1 ? "s" : ""),
-            is_isolated ? "All sites are dark, so check the arbiter's own network first." : ""};
+            ""};
 }
 
 Html render_site_row(const pb::Site& site, int64_t now_ms) {
-    Html nodes, versions;
+    constexpr const char* kSeverityClasses[] = {"bad", "bad", "warning", "quiet"};
+    Html nodes, versions, findings = html("{}", site.reason());
     for (const pb::Site::Node& node : site.nodes())
-        nodes += html(R"(<span class="chip {}">{}</span> )",
-                      node.is_serving()    ? "good"
-                      : node.has_contact() ? "warning"
-                                           : "bad",
-                      node.name());
+        for (const SiteStyle& style : kSiteStyles)
+            if (style.state == node.state())
+                nodes += html(R"(<span class="chip {0} {1}" title="{1}">{2}</span> )",
+                              style.css_class, name_state(style.state), node.name());
+    for (const pb::Verdict::Finding& finding : site.findings()) {
+        const status::Severity severity = arbiter::get_severity(finding);
+        findings += html(R"(<code class="{}" title="{}">{}</code> )",
+                         kSeverityClasses[size_t(severity)], to_string(severity), finding.id());
+    }
     for (const std::string& version : site.versions())
         versions += html(R"(<small title="{}">{}</small>)", version,
                          version.substr(0, version.find_first_of("~+")));
     return html(R"(<tr id="site-{0}"><th scope="row">{1} <small>{0}</small></th>)"
                 "<td>{2}</td><td>{3}</td><td>{4}</td><td>{5}</td></tr>",
-                site.key(), site.name() == site.key() ? "unnamed" : site.name(), nodes,
-                site.reason(), versions, arbiter::format_last_contact(site, now_ms));
+                site.key(), site.name() == site.key() ? "unnamed" : site.name(), nodes, findings,
+                versions, arbiter::format_last_contact(site, now_ms));
 }
 
 // Renders the first `limit` sites that have the state of `style`.
@@ -102,7 +106,7 @@ Html render_site_table(const FleetSample& fleet, const SiteStyle& style, int lim
             rows += render_site_row(site, fleet.wall_ms);
     return html(
         R"(<section class="card sites {}"><header><h2 class="dot">{} <span>{}</span></h2>)"
-        "<p>{}</p></header><table><thead><tr><th>Site</th><th>Nodes</th><th>Reason</th>"
+        "<p>{}</p></header><table><thead><tr><th>Site</th><th>Nodes</th><th>Findings</th>"
         "<th>Version</th><th>Last contact</th></tr></thead><tbody>{}</tbody></table>{}</section>",
         style.css_class, style.label, count, style.help, rows,
         count > limit
@@ -122,6 +126,16 @@ Html render_site_squares(const FleetSample& fleet, const SiteStyle& style, int l
 }
 
 }  // namespace
+
+bool is_isolated(const FleetSample& fleet) {
+    int known = 0, dark = 0;
+    for (const pb::Site& site : fleet.status.sites()) {
+        if (!site.last_contact_ms()) continue;
+        ++known;
+        dark += site.state() == pb::Site::DARK;
+    }
+    return dark > 1 && 2 * dark > known;
+}
 
 std::string render_fleet_page(const FleetSample& fleet, const std::string& state, bool is_node) {
     Html tabs, squares, tables;

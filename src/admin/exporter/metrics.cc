@@ -458,6 +458,9 @@ void write_fleet_metrics(MetricsWriter& out, const FleetSample& fleet) {
     out.add_value(fleet.error.empty());
     out.declare("fleet_can_store", "1 if assent-arbiterd responds and its disk works.");
     out.add_value(fleet.error.empty() && fleet.status.disk_problem().empty());
+    out.declare("fleet_isolated",
+                "1 if most sites are dark, as if the arbiter had lost its uplink.");
+    out.add_value(is_isolated(fleet));
     const auto label_site = [](const pb::Site& site) {
         return format_label("cluster", site.name()) + "," + format_label("site", site.key());
     };
@@ -465,6 +468,12 @@ void write_fleet_metrics(MetricsWriter& out, const FleetSample& fleet) {
     for (const pb::Site& site : fleet.status.sites())
         out.add_value(1, label_site(site) + "," +
                              format_label("state", arbiter::name_state(site.state())));
+    out.declare("site_finding", "1 for each finding that a node of the site reports.");
+    for (const pb::Site& site : fleet.status.sites())
+        for (const pb::Verdict::Finding& finding : site.findings())
+            out.add_value(1,
+                          label_site(site) + "," + format_label("id", finding.id()) + "," +
+                              format_label("severity", to_string(arbiter::get_severity(finding))));
     out.declare("site_last_contact_timestamp_seconds", "Unix time of the site's last report.");
     for (const pb::Site& site : fleet.status.sites())
         if (site.last_contact_ms())

@@ -31,7 +31,7 @@ Html render_header(const diagnosis::Overview& overview, bool has_fleet) {
 
 Html render_findings(const diagnosis::Overview& overview) {
     constexpr const char* kSeverityTones[] = {"bad", "bad", "warning", "busy"};
-    constexpr const char* kStateTones[] = {"bad", "bad", "warning", "good", "warning"};
+    constexpr const char* kStateTones[] = {"bad", "bad", "warning", "warning", "good"};
     Html items;
     for (const diagnosis::Finding& finding : overview.findings)
         items +=

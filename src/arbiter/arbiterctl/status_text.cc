@@ -99,6 +99,15 @@ std::map<uint32_t, std::set<std::string>> addresses_by_node(
     return addresses;
 }
 
+// Returns the site's findings that are worse than advice, or the reason why it has no verdict.
+std::string explain_state(const pb::Site& site) {
+    std::string text = site.reason();
+    for (const pb::Verdict::Finding& finding : site.findings())
+        if (arbiter::get_severity(finding) != status::Severity::advice)
+            text += (text.empty() ? "" : ", ") + finding.id();
+    return text;
+}
+
 std::string format_warnings(const pb::ArbiterClusterStatus& cluster) {
     std::string text;
     if (cluster.refused_clones_size() > 0) {
@@ -178,7 +187,7 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
     std::vector<ctl::TableRow> clusters{{"cluster", "key", "state", "last contact", "reason"}};
     for (const pb::Site& site : status.sites())
         clusters.push_back({site.name(), site.key(), arbiter::name_state(site.state()),
-                            arbiter::format_last_contact(site, now_ms), site.reason()});
+                            arbiter::format_last_contact(site, now_ms), explain_state(site)});
     std::vector<ctl::TableRow> groups{
         {"group", "cluster", "in sync", "epoch", "if this arbiter stops"}};
     for (const auto& entry : status.clusters()) {
@@ -205,11 +214,17 @@ std::string status_json(const pb::ArbiterStatus& status) {
               {"syncs", status.syncs()}};
     json["problem"] = status.disk_problem().empty() ? Json() : Json(status.disk_problem());
     json["sites"] = Json::array();
-    for (const pb::Site& site : status.sites())
+    for (const pb::Site& site : status.sites()) {
+        Json findings = Json::array();
+        for (const pb::Verdict::Finding& finding : site.findings())
+            findings.push_back(
+                {{"id", finding.id()}, {"severity", to_string(arbiter::get_severity(finding))}});
         json["sites"].push_back({{"name", site.name()},
                                  {"key", site.key()},
                                  {"state", arbiter::name_state(site.state())},
-                                 {"reason", site.reason()}});
+                                 {"reason", explain_state(site)},
+                                 {"findings", findings}});
+    }
     json["clusters"] = Json::array();
     for (const auto& entry : status.clusters()) {
         Json cluster{{"key", entry.cluster().identity()},

@@ -34,8 +34,6 @@ struct ClusterRecord {
     std::map<ClusterId, GroupRecord> groups;
     // The state of rule R21, which is not written to disk.
     WinnerSelector winner;
-    // The wall-clock time of each node's last report, which is not written to disk.
-    std::map<uint32_t, int64_t> last_reports_ms;
 };
 
 // Copies a cluster into a message, except for its secret and its groups.

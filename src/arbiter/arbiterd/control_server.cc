@@ -217,9 +217,7 @@ void ControlServer::fill_sites(pb::ArbiterStatus* to) const {
         };
         std::string key = identity.substr(0, kSiteKeyDigits);
         while (key != identity && is_ambiguous(key)) key += identity[key.size()];
-        *to->add_sites() = judge_site(cluster, {key, server_.nodes(cluster),
-                                                server_.refused_clone_addresses(cluster),
-                                                is_starting, wall_now_ms()});
+        *to->add_sites() = describe_site(cluster, {key, server_.nodes(cluster), is_starting});
     }
     std::stable_sort(to->mutable_sites()->pointer_begin(), to->mutable_sites()->pointer_end(),
                      [](const pb::Site* a, const pb::Site* b) {

@@ -188,7 +188,7 @@ std::vector<Server::Node> Server::nodes(const ClusterRecord& cluster) const {
             raw_now_us() - connection.report_received_us < limits_.contact_timeout_us;
         nodes.push_back({connection.hello.node(), connection.remote_address,
                          connection.hello.software(), connection.hello.arbiter_address(),
-                         has_contact ? connection.report : std::nullopt, connection.summary});
+                         has_contact ? connection.summary : std::nullopt});
     }
     return nodes;
 }
@@ -469,11 +469,7 @@ void Server::record_contact(Connection& connection, const wire::ArbiterRequestFr
     connection.report = request.report;
     connection.report_received_us = raw_now_us();
     if (request.summary) connection.summary = request.summary;
-    ClusterRecord& cluster = *connection.cluster;
-    store_.record_contact(cluster, cluster.name);
-    if (cluster.last_reports_ms.size() > limits_.max_connections_per_cluster)
-        cluster.last_reports_ms.clear();
-    cluster.last_reports_ms[connection.hello.node()] = cluster.last_contact_ms;
+    store_.record_contact(*connection.cluster, connection.cluster->name);
 }
 
 void Server::send_response(Id id, const std::string& response) {

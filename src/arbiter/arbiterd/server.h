@@ -58,8 +58,7 @@ class Server {
         std::string software;
         // This arbiter's address, as written in the node's configuration.
         std::string arbiter_address;
-        // The node's report, or nothing if it has sent none recently.
-        std::optional<NodeReport> report{};
+        // The node's summary, or nothing if it has sent no report recently.
         std::optional<wire::NodeSummary> summary{};
     };
 

@@ -1,5 +1,5 @@
-// Judges the state of a site, which is one corosync cluster with all its groups. assent-arbiterctl
-// and assent-exporter only display the result. No vote depends on it.
+// Combines the verdicts of the nodes of a site, which is one corosync cluster with all its groups.
+// assent-arbiterctl and assent-exporter display the result. No vote depends on it.
 #pragma once
 
 #include <string>
@@ -14,14 +14,11 @@ struct SiteFacts {
     // See pb::Site::key.
     std::string key;
     std::vector<Server::Node> connections;
-    // The addresses of the refused clones.
-    std::vector<std::string> clones{};
     // The arbiter has started so recently that nodes may still be reconnecting.
     bool is_starting = false;
-    int64_t now_ms = 0;  // Unix time
 };
 
-// Returns the state of the site. Performs no I/O.
-pb::Site judge_site(const ClusterRecord& cluster, const SiteFacts& facts);
+// Returns the worst verdict of the nodes that are in contact. Performs no I/O.
+pb::Site describe_site(const ClusterRecord& cluster, const SiteFacts& facts);
 
 }  // namespace assent::arbiter

@@ -6,16 +6,20 @@
 #include <algorithm>
 #include <string>
 
+#include "common/status/verdict.h"
 #include "proto/arbiterd.pb.h"
 
 namespace assent::arbiter {
 
-// Returns the stable name of a state, such as "one-node".
+// Returns the stable name of a state, such as "degraded".
 inline const char* name_state(pb::Site::State state) {
-    constexpr const char* kNames[pb::Site::State_ARRAYSIZE] = {"dark",     "blocked", "one-node",
-                                                               "degraded", "unknown", "new",
-                                                               "healthy"};
+    constexpr const char* kNames[pb::Site::State_ARRAYSIZE] = {"dark",     "outage",  "danger",
+                                                               "degraded", "unknown", "healthy"};
     return kNames[pb::Site::State_IsValid(state) ? state : pb::Site::UNKNOWN];
+}
+
+inline status::Severity get_severity(const pb::Verdict::Finding& finding) {
+    return status::Severity(std::min(finding.severity(), uint32_t(status::Severity::advice)));
 }
 
 // Formats a wall-clock time as, for example, "4 min ago". The time 0 yields "never".

@@ -5,7 +5,8 @@ status_sources = \
 	src/common/status/json.cc \
 	src/common/status/names.h \
 	src/common/status/replication.h \
-	src/common/status/status.cc src/common/status/status.h
+	src/common/status/status.cc src/common/status/status.h \
+	src/common/status/verdict.h
 nodist_src_common_status_libassent_status_a_SOURCES = src/common/status/libassent_status_a.parts.cc
 EXTRA_src_common_status_libassent_status_a_SOURCES = $(status_sources)
 status_library = src/common/status/libassent_status.a

@@ -21,28 +21,27 @@ template <typename List> std::vector<VoterId> voter_ids_of(const List& from) {
 }
 
 void fill_node_summary(const NodeSummary& from, pb::NodeSummary* to) {
-    for (const auto& [node, name] : from.voters) {
-        if (size_t(to->voters_size()) == kMaxArbiterVoters) break;
-        pb::NodeSummary::Voter* voter = to->add_voters();
-        voter->set_node(node);
-        voter->set_name(name.substr(0, kMaxNodeNameBytes));
+    for (const auto& [node, name] : from.names) {
+        if (size_t(to->nodes_size()) == kMaxArbiterVoters) break;
+        pb::NodeSummary::Node* entry = to->add_nodes();
+        entry->set_node(node);
+        entry->set_name(name.substr(0, kMaxNodeNameBytes));
     }
-    for (const std::string& group : from.unwritable_groups) {
-        if (size_t(to->unwritable_groups_size()) == kMaxReportedGroups) break;
-        to->add_unwritable_groups(group.substr(0, kMaxGroupNameBytes));
+    to->mutable_verdict()->set_state(uint32_t(from.verdict.state));
+    for (const auto& [id, severity] : from.verdict.findings) {
+        pb::Verdict::Finding* finding = to->mutable_verdict()->add_findings();
+        finding->set_id(id);
+        finding->set_severity(uint32_t(severity));
     }
 }
 
-// An oversized summary is ignored, because it must not cost the node its connection.
-std::optional<NodeSummary> node_summary_of(const pb::NodeSummary& from) {
-    if (size_t(from.voters_size()) > kMaxArbiterVoters ||
-        size_t(from.unwritable_groups_size()) > kMaxReportedGroups)
-        return std::nullopt;
+// An oversized summary is truncated, because it must not cost the node its connection.
+NodeSummary node_summary_of(const pb::NodeSummary& from) {
     NodeSummary summary;
-    for (const pb::NodeSummary::Voter& voter : from.voters())
-        summary.voters[voter.node()] = voter.name().substr(0, kMaxNodeNameBytes);
-    for (const std::string& group : from.unwritable_groups())
-        summary.unwritable_groups.insert(group.substr(0, kMaxGroupNameBytes));
+    for (const pb::NodeSummary::Node& entry : from.nodes())
+        if (summary.names.size() < kMaxArbiterVoters)
+            summary.names[entry.node()] = entry.name().substr(0, kMaxNodeNameBytes);
+    if (from.has_verdict()) summary.verdict = verdict_of(from.verdict());
     return summary;
 }
 
@@ -103,6 +102,20 @@ void fill(const InSyncSet& from, pb::InSyncSet* to) {
 
 InSyncSet in_sync_set_of(const pb::InSyncSet& from) {
     return {Epoch(from.epoch()), from.generation(), voter_ids_of(from.voter_ids()), from.digest()};
+}
+
+status::Verdict verdict_of(const pb::Verdict& from) {
+    using status::ClusterState, status::Severity;
+    status::Verdict verdict;
+    if (from.state() <= uint32_t(ClusterState::healthy)) verdict.state = ClusterState(from.state());
+    for (const pb::Verdict::Finding& finding : from.findings()) {
+        std::string id = finding.id().substr(0, status::Verdict::kMaxIdBytes);
+        std::ranges::replace_if(
+            id, [](unsigned char c) { return !std::isalnum(c); }, '-');
+        const bool is_known = finding.severity() <= uint32_t(Severity::advice);
+        verdict.add_finding(id, is_known ? Severity(finding.severity()) : Severity::warning);
+    }
+    return verdict;
 }
 
 std::string encode(const ArbiterRequestFrame& frame) {

@@ -3,24 +3,25 @@
 
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <string_view>
 
 #include "common/base/failure.h"
+#include "common/status/verdict.h"
 #include "consensus/core/arbiters/arbiter_record.h"
 #include "consensus/core/arbiters/node_report.h"
 
 namespace assent::pb {
 class InSyncSet;
+class Verdict;
 class VoterId;
 }  // namespace assent::pb
 
 namespace assent::wire {
 
 // The lowest and highest versions of the arbiter protocol that this build supports.
-constexpr uint32_t kMinArbiterVersion = 5;
-constexpr uint32_t kArbiterVersion = 5;
+constexpr uint32_t kMinArbiterVersion = 6;
+constexpr uint32_t kArbiterVersion = 6;
 constexpr size_t kMaxArbiterAddressBytes = 255;
 constexpr size_t kMaxArbiterVoters = 64;
 constexpr size_t kMaxReportedGroups = 64;
@@ -29,10 +30,9 @@ constexpr size_t kMaxArbiterFrameBytes = 8u << 10;
 // The facts that an arbiter needs only to show the state of a site. No vote depends on them.
 // encode() truncates lists and names that are too long.
 struct NodeSummary {
-    // The names of the voting nodes in corosync's nodelist, by node ID. A name may be empty.
-    std::map<uint32_t, std::string> voters;
-    // The groups that currently refuse writes through the node.
-    std::set<std::string> unwritable_groups;
+    // The names of the nodes in corosync's nodelist, by node ID. A name may be empty.
+    std::map<uint32_t, std::string> names;
+    status::Verdict verdict;
     bool operator==(const NodeSummary&) const = default;
 };
 
@@ -87,6 +87,8 @@ void fill(const VoterId& from, pb::VoterId* to);
 void fill(const InSyncSet& from, pb::InSyncSet* to);
 VoterId voter_id_of(const pb::VoterId& from);
 InSyncSet in_sync_set_of(const pb::InSyncSet& from);
+// Accepts any input. The resulting IDs have only letters, digits and hyphens.
+status::Verdict verdict_of(const pb::Verdict& from);
 
 std::string encode(const ArbiterRequestFrame& frame);
 std::string encode(const ArbiterResponseFrame& frame);

@@ -32,7 +32,7 @@ class ArbiterConnections {
     using DeliverEventFn = std::function<void(const std::string& group, Event)>;
     // Returns the current state of all open groups (rule R21).
     using MakeReportFn = std::function<NodeReport()>;
-    // Returns the facts from which the arbiters judge the state of the site.
+    // Returns what the arbiters show as the state of the site.
     using MakeSummaryFn = std::function<wire::NodeSummary()>;
     // Returns the cluster ID of the named group, or an empty ID if the group is closed.
     using GetClusterFn = std::function<ClusterId(const std::string& group)>;

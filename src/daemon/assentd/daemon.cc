@@ -216,14 +216,8 @@ void Daemon::open_groups() {
         return report;
     };
     const auto summarize = [this] {
-        wire::NodeSummary summary;
-        for (const Node& node : cluster_->nodes)
-            if (node.votes) summary.voters[node.id.value] = node.name;
-        for (const auto& [name, group] : groups_)
-            if (!(*group)->replica().availability().can_write)
-                summary.unwritable_groups.insert(name);
-        for (const GroupConfig& group : keeper_.config().groups)
-            if (!groups_.find(group.name)) summary.unwritable_groups.insert(group.name);
+        wire::NodeSummary summary{{}, host_reports_->verdict()};
+        for (const Node& node : cluster_->nodes) summary.names[node.id.value] = node.name;
         return summary;
     };
     const auto get_cluster = [this](const std::string& group) {

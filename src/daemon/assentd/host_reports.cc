@@ -8,6 +8,7 @@
 #include "common/base/version.h"
 #include "common/settings/agent_report.h"
 #include "common/settings/keys.h"
+#include "consensus/wire/arbiter_codec.h"
 #include "corosync/cmap_adapter.h"
 
 namespace assent {
@@ -66,9 +67,13 @@ void HostReports::refresh(std::vector<pb::GroupReport> groups, pb::HostState sta
             settings::read_agent_report<pb::HostInspection>(settings::kInspectionPath))
         *state.mutable_inspection() = std::move(*inspection);
     local_report_.clear_check();
+    verdict_ = {status::ClusterState::unknown, {{"agent-stopped", status::Severity::warning}}};
     if (auto check = settings::read_agent_report<pb::HostCheck>(settings::kCheckPath);
-        check && local_report_.needs_agent())
+        check && local_report_.needs_agent()) {
+        verdict_ = wire::verdict_of(check->verdict());
+        check->clear_verdict();
         *local_report_.mutable_check() = std::move(*check);
+    }
     local_report_.set_is_drained(reservation.node() == local_report_.node() &&
                                  reservation.run() == run_ &&
                                  reservation.expires_ms() > wall_now_ms());

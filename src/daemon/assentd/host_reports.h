@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "common/base/file_watch.h"
+#include "common/status/verdict.h"
 #include "consensus/core/types.h"
 #include "proto/host.pb.h"
 #include "proto/settings.pb.h"
@@ -39,6 +40,9 @@ class HostReports {
     bool is_outdated() const { return conf_watch_.has_change() || assent_conf_watch_.has_change(); }
     // Returns false if the local corosync.conf has a nodelist that does not include this node.
     bool is_in_conf_file() const { return is_in_conf_file_; }
+    // Returns the agent's verdict as of the last refresh(). Without a recent one, the state is
+    // unknown, and the only finding is the stopped agent.
+    const status::Verdict& verdict() const { return verdict_; }
     // Returns the reports of this host and of all connected hosts. If `lists_missing` is set, a
     // host whose report has not arrived gets an empty one.
     pb::Hosts current_reports(bool lists_missing = false) const;
@@ -57,6 +61,7 @@ class HostReports {
     FileWatch assent_conf_watch_{assent_conf_};
     bool is_in_conf_file_ = true;
     pb::Host local_report_;
+    status::Verdict verdict_;
     uint64_t run_ = 0;
     std::vector<NodeId> connected_;
     // The latest report from each other node, including nodes that are no longer connected.

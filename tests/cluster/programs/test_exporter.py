@@ -17,6 +17,7 @@ from assentcluster import Cluster, Load, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.browser import Browser
 from assentcluster.build import TOP
+from assentcluster.corosync_conf import QUORUM_DEVICE
 from assentcluster.exporter import PORT, Exporter, connect, fetch, metrics
 from assentcluster.process import Process, ProcessGroup
 from assentcluster.shim import Shim
@@ -340,6 +341,8 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         master = cluster.start()
         arbiters.start(master)
         arbiters.wait_agreed()
+        for host in cluster:
+            host.start_monitor()
         for number in range(5):
             assert master.put("k", number).rc == 0
         wait_for_samples('count(assent_writes_total{outcome="confirmed"} == 5) == 2')
@@ -358,7 +361,7 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
         [follower] = cluster.others(master.node)
         follower.daemon.kill()
         wait_for_samples('assent_up{cluster="assent-test"} == 0')
-        wait_for_samples('ALERTS{alertname="AssentSiteDegraded",cluster="assent-test"}')
+        wait_for_samples('assent_site_finding{cluster="assent-test",id="node-missing"}')
         unlabelled = query('{__name__=~"assent_.*",cluster=""}')
         assert {sample["metric"]["instance"] for sample in unlabelled} == {targets[-1]}
         wait_for_samples('count(ALERTS{cluster="assent-test",id="node-missing"}) == 1')
@@ -394,22 +397,32 @@ def start_arbiter(arbiter):
 
 @pytest.mark.default_timeouts
 def test_fleet_follows_a_real_site():
-    """An unprivileged exporter shows a restore, and failures of the nodes and the arbiter."""
-    conf = Arbiters.conf(1, "last_man")
-    with Cluster(assent=conf) as cluster, Arbiters(cluster, 1) as (arbiter,):
+    """An unprivileged exporter shows the site's verdict, and failures of the arbiter."""
+    with Cluster(assent=Arbiters.conf(1, "last_man"), quorum=QUORUM_DEVICE) as cluster, Arbiters(
+        cluster, 1
+    ) as (arbiter,):
         start_arbiter(arbiter)
         with Exporter(arbiter, before=AS_NOBODY):
             assert "no sites yet" in fetch(arbiter, "/")[1]
             assert "assent_up" not in metrics(arbiter) and fetch(arbiter, "/health")[0] == 200
             arbiter.add(cluster.start().ctl("arbiter", "key", as_json=False).out)
-            wait_for_sites(arbiter, ["healthy"])
+            wait_for_sites(arbiter, ["unknown"], "agent-stopped")
+            for host in cluster:
+                host.start_monitor()
+            wait_for_sites(arbiter, ["healthy"], "no-backup")
             backup = os.path.join(cluster.directory, "backup")
             cluster[1].save_snapshot(backup)
             cluster[1].restore(backup)
             wait_for(lambda: len(arbiter.status()["clusters"][0]["groups"]) == 3, 20, "a record")
             wait_for_sites(arbiter, ["healthy"])
+            # Only the site itself can know that it would not survive a restart.
+            conf = cluster[2].read_conf()
+            cluster[2].write_conf(conf + "totem {\n")
+            wait_for_sites(arbiter, ["degraded"], "conf-broken")
+            cluster[2].write_conf(conf)
+            wait_for_sites(arbiter, ["healthy"])
             cluster[3].daemon.kill()
-            wait_for_sites(arbiter, ["degraded"], "node3 was last in contact")
+            wait_for_sites(arbiter, ["degraded"], "node-missing")
             arbiter.daemon.pause()
             wait_for(lambda: metrics(arbiter)["assent_fleet_up"] == 0, 30, "the hang to be shown")
             arbiter.daemon.kill()
@@ -419,14 +432,14 @@ def test_fleet_follows_a_real_site():
             assert fetch(arbiter, "/health")[0] == 503
             assert not any("site" in name for name in metrics(arbiter))
             start_arbiter(arbiter)
-            wait_for_sites(arbiter, ["degraded"], "node3 is not in contact.")
+            wait_for_sites(arbiter, ["degraded"], "node-missing")
             cluster[2].daemon.kill()
-            wait_for_sites(arbiter, ["one-node"], "The site depends on node1.")
+            wait_for(lambda: cluster[1].status()["in_sync"] == [1], 40, "node 1 to continue alone")
             cluster[1].daemon.pause()
             wait_for_sites(arbiter, ["dark"], "stopped reporting")
             cluster[1].daemon.kill()
             cluster[3].daemon.start()
-            wait_for_sites(arbiter, ["blocked"], "Writes to group kv are refused.")
+            wait_for_sites(arbiter, ["outage"], "no-writes")
 
 
 def test_node_that_is_also_an_arbiter_serves_both_pages():
@@ -449,12 +462,11 @@ def test_fleet_page_shows_200_sites_with_the_worst_first():
     """tests/cluster/sites.cc explains the letters that describe a site's nodes."""
     towns = "bergen cork delft ghent graz leeds lund lyon porto turin".split()
     sites = {
-        "dark": ["tromso-03:ss", "vigo-01:sss"],
-        "blocked": ["basel-02:aa", "riga-07:bx"],
-        "one-node": ["arles-04:s-", "brno-11:as", "kiel-02:s-", "shop:sb", "split-05:sx"],
-        "degraded": ["depot-north:ss-", "depot-south:ssbss"],
-        "new": ["unused:--"],
-        "healthy": ["shop:ss", "aarhus-01:ss", 'z<i>"\\\n\udcff:ss']
+        "dark": ["tromso-03:ss", "unused:--", "vigo-01:sss"],
+        "outage": ["basel-02:oo", "riga-07:om"],
+        "danger": ["brno-11:ll"],
+        "degraded": ["arles-04:m-", "depot:mm-", "kiel-02:m-", "shop:ff", "split-05:mf", "ulm:bf"],
+        "healthy": ["shop:ss", "aarhus-01:bb", 'z<i>"\\\n\udcff:ss']
         + [f"{towns[n % 10]}-{n // 10 + 1:02}:ss" for n in range(185)],
     }
     states = [state for state, names in sites.items() for _ in names]
@@ -462,9 +474,9 @@ def test_fleet_page_shows_200_sites_with_the_worst_first():
         start_arbiter(arbiter)
         with Exporter(arbiter), Browser(arbiter) as browser, ProcessGroup() as programs:
             failing = programs.start(arbiter, "assent-test-sites", *sites.pop("dark"))
-            wait_for_sites(arbiter, ["healthy"] * 2)
+            wait_for_sites(arbiter, ["dark", "healthy", "healthy"])
             failing.kill()
-            programs.start(arbiter, "assent-test-sites", *sum(sites.values(), []))
+            working = programs.start(arbiter, "assent-test-sites", *sum(sites.values(), []))
             wait_for_sites(arbiter, states)
             promtool("check", "metrics", input=fetch(arbiter, "/metrics")[1])
 
@@ -472,10 +484,14 @@ def test_fleet_page_shows_200_sites_with_the_worst_first():
             check_page(browser, "fleet", ("h1", "12 of 200 sites need"), ("tbody th", "z<i>"))
             keys = [site["key"] for site in arbiter.status()["sites"]]
             assert browser.text("tbody th small").split() == keys
-            browser.open(f"http://127.0.0.1:{PORT}/fleet?state=one-node")
-            assert browser.text("tbody th small").split() == keys[4:9]
+            browser.open(f"http://127.0.0.1:{PORT}/fleet?state=degraded")
+            assert browser.text("tbody th small").split() == keys[6:12]
             arbiter.daemon.stop()
             check_page(browser, "fleet-stopped", ("h1", "The arbiter is not responding"))
             assert not browser.text("tbody tr") and browser.errors == []
             start_arbiter(arbiter)
-            wait_for_sites(arbiter, states, "No node has connected since the arbiter started.")
+            wait_for_sites(arbiter, states, "No node reaches the arbiter.")
+            assert metrics(arbiter)["assent_fleet_isolated"] == 0
+            working.pause()
+            check_page(browser, "fleet-isolated", ("h1", "The arbiter may be cut off"))
+            assert metrics(arbiter)["assent_fleet_isolated"] == 1

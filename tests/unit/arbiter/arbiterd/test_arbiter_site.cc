@@ -1,4 +1,5 @@
-// Tests the judgement of a site. tests/cluster/programs/test_exporter.py covers the common states.
+// Tests how the verdicts of a site are combined. tests/cluster/programs/test_exporter.py covers
+// real nodes.
 #include <gtest/gtest.h>
 
 #include "arbiter/arbiterd/site.h"
@@ -8,20 +9,26 @@
 namespace assent::arbiter {
 namespace {
 
+using status::ClusterState, status::Severity;
+
 // Starts with a healthy site of two nodes.
 class ArbiterSite : public testing::Test {
   protected:
     ArbiterSite() {
         cluster_.last_contact_ms = 1;
-        cluster_.groups[kGroup] = {"kv", {{}, {}, {Epoch(1), 1, {kVoter1, kVoter2}}}};
-        for (const VoterId& member : {kVoter1, kVoter2})
-            nodes_.push_back({member.node.value, "", "1.0", "",
-                              NodeReport{{kGroup, member.ledger, true}},
-                              wire::NodeSummary{{{1, "alpha"}, {2, "beta"}}, {}}});
+        for (const uint32_t node : {1, 2})
+            nodes_.push_back(
+                {node, "", "1.0", "",
+                 wire::NodeSummary{{{1, "alpha"}, {2, "beta"}}, {ClusterState::healthy}}});
     }
-    std::string judge() const {
-        const pb::Site site = judge_site(cluster_, facts_);
-        return name_state(site.state()) + (": " + site.reason());
+    std::string describe() const {
+        const pb::Site site = describe_site(cluster_, facts_);
+        std::string text = name_state(site.state()) + (": " + site.reason());
+        for (const auto& finding : site.findings())
+            text += fmt::format("{}:{} ", to_string(get_severity(finding)), finding.id());
+        for (const auto& node : site.nodes())
+            text += fmt::format("[{} {}]", node.name(), name_state(node.state()));
+        return text;
     }
 
     ClusterRecord cluster_;
@@ -29,41 +36,29 @@ class ArbiterSite : public testing::Test {
     std::vector<Server::Node>& nodes_ = facts_.connections;
 };
 
-TEST_F(ArbiterSite, IgnoresObserversAndRecordsOfRemovedOrRestoredGroups) {
-    cluster_.groups[{7, 7}] = {"removed", {{}, {}, {Epoch(1), 1, {kVoter1}}}};
-    cluster_.groups[{8, 8}] = {"kv", {kAbandonedEpoch, {}, {}}};
-    nodes_.push_back({3, "", "", "", NodeReport{{kGroup, LedgerId(33)}}});
-    EXPECT_EQ(judge(), "healthy: ");
+TEST_F(ArbiterSite, HasTheWorstVerdictAndEachFindingOnce) {
+    EXPECT_EQ(describe(), "healthy: [alpha healthy][beta healthy]");
+    nodes_[0].summary->verdict = {ClusterState::degraded,
+                                  {{"no-backup", Severity::advice},
+                                   {"no-corosync", Severity::warning}}};
+    nodes_[1].summary->verdict = {ClusterState::outage, {{"no-corosync", Severity::outage}}};
+    EXPECT_EQ(describe(),
+              "outage: outage:no-corosync advice:no-backup [alpha degraded][beta outage]");
+    nodes_[1].summary.reset();
+    EXPECT_EQ(describe(),
+              "degraded: warning:no-corosync advice:no-backup [alpha degraded][beta dark]");
 }
 
-TEST_F(ArbiterSite, IsDegradedIfTheArbiterCannotVoteForAGroup) {
-    cluster_.groups[kGroup].record.ballot = kAbandonedEpoch;
-    EXPECT_TRUE(judge().starts_with("degraded: A node runs a copy of group kv")) << judge();
-    cluster_.groups.clear();
-    EXPECT_TRUE(judge().starts_with("degraded: A group has not recorded")) << judge();
+TEST_F(ArbiterSite, IsNotHealthyWhileANodeHasNoVerdict) {
+    nodes_[1].summary->verdict = {};
+    EXPECT_EQ(describe(), "unknown: [alpha healthy][beta unknown]");
 }
 
-TEST_F(ArbiterSite, NodeWithReplacedDiskIsNotInSync) {
-    nodes_[1].report->front().ledger = LedgerId(99);
-    EXPECT_EQ(judge(), "one-node: The site depends on alpha. beta is not in sync.");
-}
-
-TEST_F(ArbiterSite, IsBlockedOnlyIfAllNodesRefuseWrites) {
-    nodes_[0].summary->unwritable_groups = {"_settings", "kv"};
-    EXPECT_EQ(judge(), "degraded: alpha refuses writes to group kv.");
-    nodes_[1].summary = nodes_[0].summary;
-    EXPECT_EQ(judge(), "blocked: Writes to group kv are refused.");
-}
-
-TEST_F(ArbiterSite, MissingNodesAreNotJudgedDirectlyAfterAStart) {
+TEST_F(ArbiterSite, IsNotDarkDirectlyAfterAStart) {
+    nodes_.clear();
+    EXPECT_EQ(describe(), "dark: No node reaches the arbiter.");
     facts_.is_starting = true;
-    EXPECT_EQ(judge(), "healthy: ");
-    while (!nodes_.empty()) {
-        nodes_.pop_back();
-        EXPECT_TRUE(judge().starts_with("unknown")) << judge();
-    }
-    facts_.is_starting = false;
-    EXPECT_EQ(judge(), "dark: No node has connected since the arbiter started.");
+    EXPECT_TRUE(describe().starts_with("unknown")) << describe();
 }
 
 TEST(ArbiterSummary, LargestReportOfAssentdFitsIntoAFrame) {
@@ -74,11 +69,16 @@ TEST(ArbiterSummary, LargestReportOfAssentdFitsIntoAFrame) {
     group.confirmed.position.index = Index(kMax);
     frame.report = NodeReport(17, group);
     frame.summary = wire::NodeSummary();
-    for (char i = 0; i < 17; ++i) frame.summary->unwritable_groups.emplace(64, i);
-    for (uint32_t i = 0; i < 100; ++i) frame.summary->voters[~i] = std::string(255, 'n');
+    for (int i = 0; i < 100; ++i) {
+        frame.summary->names[~i] = std::string(255, 'n');
+        frame.summary->verdict.add_finding(fmt::format("{:<32}", i), Severity::advice);
+    }
     const std::string bytes = wire::encode(frame);
     EXPECT_LE(bytes.size(), wire::kMaxArbiterFrameBytes);
-    EXPECT_EQ(wire::decode_arbiter_request(bytes)->summary.value().voters.size(), 64u);
+    const wire::NodeSummary decoded = wire::decode_arbiter_request(bytes)->summary.value();
+    EXPECT_EQ(decoded.names.size(), 64u);
+    EXPECT_EQ(decoded.verdict.findings.size(), 32u);
+    EXPECT_EQ(decoded.verdict.findings.begin()->first, "0" + std::string(31, '-'));
 }
 
 }  // namespace
