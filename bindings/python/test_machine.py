@@ -999,7 +999,7 @@ class SwitchTest(unittest.TestCase):
         @dataclass
         class Owned(Jobs):
             VERSION, PREVIOUS = 2, Jobs
-            active: Task2 | None = None
+            active: Task2 | None = None  # type: ignore[assignment]
 
         with self.assertRaisesRegex(TypeError, "has replaced Task1"):
             TestCluster(Owned)
@@ -1043,7 +1043,7 @@ class SwitchTest(unittest.TestCase):
         self.assertEqual(cluster.state.last, 5)
 
         class Renamed(Started):
-            VERSION, PREVIOUS = 3, Started  # type: ignore[assignment]
+            VERSION, PREVIOUS = 3, Started
 
             @am.on_create
             def start(self, context: Context) -> None:
