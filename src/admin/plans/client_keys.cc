@@ -27,6 +27,37 @@ void set_grant(Section& values, const std::string& key, const std::string& name,
     settings::set_list(values, key, items);
 }
 
+// Returns whether one of `grants` is `key`, or a higher permission in the same group.
+bool includes_grant(const std::vector<std::string>& grants, const std::string& key) {
+    const std::string group = key.substr(0, key.find('.'));
+    bool is_high_enough = false;
+    for (const char* permission : {".status", ".read", ".write", ".admin"}) {
+        is_high_enough |= key == group + permission;
+        if (is_high_enough && std::ranges::count(grants, group + permission)) return true;
+    }
+    return std::ranges::count(grants, key) > 0;
+}
+
+void replace_grants(const KeyChange& change, Section& values, Plan& plan) {
+    for (const std::string& key : list_key_grants(values, change.name)) {
+        if (std::ranges::count(change.grants, key)) continue;
+        if (std::ranges::count(split_list(values[key]), make_grant_item(key, change.name))) {
+            set_grant(values, key, change.name, false);
+            plan.consequences.push_back(
+                fmt::format("The key {} will be removed from {}.", change.name, key));
+        }
+    }
+    for (const std::string& key : change.grants) set_grant(values, key, change.name, true);
+    for (const std::string& key : list_key_grants(values, change.name)) {
+        if (!includes_grant(change.grants, key))
+            plan.refuse(kWiderAccess,
+                        fmt::format("the key {} would also have {}, because that setting includes "
+                                    "all keys. Name that permission too, or remove the wildcard "
+                                    "with 'assentctl config set'",
+                                    change.name, key));
+    }
+}
+
 }  // namespace
 
 std::vector<std::string> list_key_grants(const Section& values, const std::string& name) {
@@ -79,7 +110,7 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
             fail("the name of a key must not contain a slash", ExitCode::usage);
         if (!is_repeated)
             settings::add_key(plan.document, plan.identity, change.secret, facts.now_ms);
-        for (const std::string& key : change.grants) set_grant(values, key, change.name, true);
+        if (change.kind == add) replace_grants(change, values, plan);
     } else {
         auto& keys = *plan.document.mutable_keys();
         const auto is_revoked = [&](const pb::ClientKey& key) {
@@ -119,7 +150,7 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
     const pb::ClusterSettings document = update_settings(session, [&](pb::ClusterSettings& next) {
         facts.document = next;
         const KeyPlan again = plan_key_change(facts, change);
-        if (!again.refusals.empty()) throw Refused(again.refusals);
+        approve_plan(again, {.is_dry_run = true, .forced = consent.forced});
         next = again.document;
         plan.identity = again.identity;
     });
@@ -145,7 +176,7 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
     if (!values.contains("client_port") && !std::ranges::count(grants, "assent-gateway.keys"))
         summary += "\nTo accept remote clients, run: assentctl config set client_port=5408";
     Outcome outcome{plan, true, summary};
-    report_late_nodes(late, false, outcome);
+    report_late_nodes(late, settings::reduces_access(facts.document, document), outcome);
     return outcome;
 }
 

@@ -8,13 +8,14 @@ namespace assent::admin {
 inline constexpr Check kKeyExists{"key-exists", 108};
 inline constexpr Check kNoSuchKey{"no-such-key", 105};
 inline constexpr Check kRotationPending{"rotation-pending", 108};
+inline constexpr Check kWiderAccess{"wider-access"};
 
 struct KeyChange {
     enum class Kind { add, rotate, revoke, revoke_previous } kind = Kind::add;
     std::string name;
     // The secret of a new key, as raw bytes.
     std::string secret{};
-    // The settings to which `add` appends the key, such as "kv.read".
+    // The settings that name the key after `add`, such as "kv.read". No other setting does then.
     std::vector<std::string> grants{};
 };
 

@@ -211,3 +211,15 @@ def test_cpg_program_starts_without_the_settings_group_and_waits_for_newer_permi
         else:
             refused.wait_message("confidential")
         check_order([first, second, refused])
+
+
+def test_key_that_is_added_again_loses_the_permissions_that_are_not_named():
+    with Cluster(1, SETTINGS) as cluster:
+        host = cluster.start()
+        client = add_client(host, host)
+        assert succeeds(host, client, "put", "k", "v")
+        narrow = ("key", "add", "web", "--read", "kv", "--secret-file", "/etc/corosync/web.key")
+        assert host.ctl(*narrow, timeout=30).rc == 64
+        assert host.ctl(*narrow, "--yes", timeout=30).rc == 0
+        assert host.run(*client, "put", "k", "v", check=False).returncode == 77
+        assert succeeds(host, client, "get", "k")

@@ -243,6 +243,7 @@ struct ChangeKey : ClusterCommand {
                                "take the secret from a key file instead of generating it");
         }
         arguments.add_consent(consent);
+        if (change.kind == Kind::add) arguments.add_force(consent, {admin::kWiderAccess});
     }
     Output run(Context& context) override {
         if (is_previous) change.kind = Kind::revoke_previous;

@@ -208,8 +208,8 @@ struct ClientKeys : testing::Test {
 };
 
 TEST_F(ClientKeys, PrincipalKeepsItsRightsDuringRotationsAndLosesThemWhenRevoked) {
-    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read", "assent-gateway.keys"}), "web");
     EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read"}), "web");
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read", "assent-gateway.keys"}), "web");
     EXPECT_EQ(change(Kind::add, "web", 'b'), "key-exists");
     EXPECT_EQ(change(Kind::rotate, "web", 'b'), "web web/2");
     EXPECT_EQ(change(Kind::rotate, "web", 'b'), "web web/2");
@@ -224,6 +224,26 @@ TEST_F(ClientKeys, PrincipalKeepsItsRightsDuringRotationsAndLosesThemWhenRevoked
               (Section{{"kv.read", "key:batch"}, {"kv.status", "key:*"}}));
     for (const Kind kind : {Kind::rotate, Kind::revoke, Kind::revoke_previous})
         EXPECT_EQ(change(kind, "web"), "no-such-key");
+}
+
+TEST_F(ClientKeys, KeyHasExactlyTheNamedPermissions) {
+    facts = make_cluster(3, {{"admins", "key:web"}, {"kv.write", "root,key:web"}});
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.write", "assent-gateway.keys"}), "web");
+    EXPECT_EQ(list_grants(), (Names{"assent-gateway.keys", "kv.write"}));
+    const KeyChange narrowing{Kind::add, "web", std::string(32, 'a'), {"kv.read"}};
+    EXPECT_EQ(plan_key_change(facts, narrowing).consequences.size(), 2u);
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read"}), "web");
+    EXPECT_EQ(settings::get_values(facts.document),
+              (Section{{"kv.read", "key:web"}, {"kv.write", "root"}}));
+    EXPECT_TRUE(plan_key_change(facts, narrowing).steps.empty());
+}
+
+TEST_F(ClientKeys, RefusesKeyThatWouldGetMoreThroughAWildcard) {
+    for (const char* wildcard : {"*", "key:*"}) {
+        facts = make_cluster(3, {{"kv.write", wildcard}});
+        EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.read"}), "wider-access");
+        EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.admin"}), "web");
+    }
 }
 
 TEST_F(ClientKeys, PreviousKeyIsTheOneWithTheLowerSerial) {
@@ -242,7 +262,7 @@ TEST_F(ClientKeys, RefusesInvalidNamesAndGrantsAndAChangeWithoutQuorum) {
     for (const char* grant : {"jobs.read", "kv.user", "groups"})
         EXPECT_THROW(change(Kind::add, "web", 'a', {grant}), Failure) << grant;
     facts.settings_error = "the settings have no quorum";
-    EXPECT_EQ(change(Kind::add, "web"), "settings-quorum");
+    EXPECT_EQ(change(Kind::add, "web", 'a', {"kv.status"}), "settings-quorum");
 }
 
 TEST(SettingsChange, WarnsOfAccessForEveryone) {
