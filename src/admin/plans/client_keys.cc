@@ -95,7 +95,7 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
         plan.refuse(kKeyExists, fmt::format("the key {0} exists. To replace it, run 'assentctl key "
                                             "rotate {0}'",
                                             change.name));
-    } else if (change.kind != add && known.empty()) {
+    } else if (change.kind != add && change.kind != revoke && known.empty()) {
         plan.refuse(kNoSuchKey, fmt::format("there is no key {}. 'assentctl key list' lists them",
                                             change.name));
     } else if (change.kind == rotate && known.size() > 1 && !is_repeated) {
@@ -127,8 +127,9 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
         }
         keys.erase(std::remove_if(keys.begin(), keys.end(), is_revoked), keys.end());
         if (change.kind == revoke) {
-            plan.consequences.push_back(
-                fmt::format("The key {} and its permissions will be deleted.", change.name));
+            if (!known.empty())
+                plan.consequences.push_back(
+                    fmt::format("The key {} and its permissions will be deleted.", change.name));
             for (const std::string& key : list_key_grants(values, change.name))
                 set_grant(values, key, change.name, false);
         }
@@ -157,6 +158,11 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
     const auto late = wait_for_settings(session, document.version(), facts.nodes);
     if (plan.identity.empty()) {
         const char* key = change.kind == KeyChange::Kind::revoke ? "key" : "previous key";
+        if (plan.steps.empty())
+            return {plan, true,
+                    fmt::format("Nothing was changed, because there is no {} {}.", key,
+                                change.name),
+                    late};
         return {plan, true,
                 late.empty() ? fmt::format("All nodes refuse the {}.", key)
                              : "Stored the revocation.",

@@ -137,6 +137,16 @@ bool is_file_changed(const HostFile& file) {
     return ::access(file.path.c_str(), F_OK) != 0 || read_conf_text(file.path) != file.contents;
 }
 
+// Returns the existing files that tie this host to a cluster.
+std::vector<std::string> list_membership_files() {
+    std::vector<std::string> paths{kAgentStatePath, kForcedQuorumPath};
+    if (is_owned_by_assent(read_conf_text(kCorosyncConfPath)))
+        paths.insert(paths.end(), {kAuthkeyPath, kCorosyncConfPath});
+    paths.emplace_back(settings::kRemovalNoticePath);
+    std::erase_if(paths, [](const std::string& path) { return ::access(path.c_str(), F_OK) != 0; });
+    return paths;
+}
+
 }  // namespace
 
 HostFacts collect_host_facts(const NodeOptions& options) {
@@ -358,6 +368,11 @@ void wait_for_groups(const Session& session, bool as_voter,
 
 void finish_installation() { set_phase(pb::AgentState::FINISHED); }
 
+bool is_installed() {
+    return !list_membership_files().empty() || !list_local_data().empty() ||
+           is_unit_enabled("assentd.service");
+}
+
 void uninstall() {
     const bool owns_corosync = is_owned_by_assent(read_conf_text(kCorosyncConfPath));
     std::vector<std::string> command{"disable", "--now", "assent-agent", "assentd"};
@@ -367,11 +382,7 @@ void uninstall() {
     if (owns_corosync) command.emplace_back("corosync");
     run_systemctl(command);
     set_local_data_aside();
-    std::vector<std::string> paths{kAgentStatePath, kForcedQuorumPath};
-    if (owns_corosync) paths.insert(paths.end(), {kAuthkeyPath, kCorosyncConfPath});
-    paths.emplace_back(settings::kRemovalNoticePath);
-    for (const std::string& path : paths)
-        if (::access(path.c_str(), F_OK) == 0) set_aside(path);
+    for (const std::string& path : list_membership_files()) set_aside(path);
 }
 
 }  // namespace assent::admin

@@ -79,6 +79,8 @@ void start_services(const Session& session, bool starts_corosync);
 void wait_for_groups(const Session& session, bool as_voter,
                      const std::vector<std::string>& empty_groups);
 void finish_installation();
+// Returns whether this host has anything that uninstall() would disable or rename.
+bool is_installed();
 // Stops and disables the services, and renames the data and the membership's files.
 void uninstall();
 

@@ -73,6 +73,9 @@ struct Outcome {
     std::string summary;
     // The nodes that may still grant access that the command has withdrawn.
     std::vector<std::string> unconfirmed_nodes{};
+
+    // A command whose work is already done must have a plan without steps.
+    bool has_changed() const { return is_executed && !plan.steps.empty(); }
 };
 
 // Returns whether the command should now execute `plan`, which is false for a dry run. Throws

@@ -271,6 +271,8 @@ RemovalPlan plan_removal(const ClusterFacts& facts, const std::vector<std::strin
 Outcome remove_nodes(const Session& session, const Consent& consent,
                      const std::vector<std::string>& names) {
     const Fd lock = lock_installation(session);
+    if (names.empty() && !is_installed())
+        return {{}, !consent.is_dry_run, "Nothing was changed, because this host is not a node."};
     const auto collect = names.empty() ? collect_leave_facts : collect_facts;
     const ClusterFacts facts = collect(session);
     const auto make_plan = [&names](const ClusterFacts& current) {

@@ -424,6 +424,13 @@ RestoreResult import_group(const Session& session, const RestoreOptions& options
         is_restore_interrupted(status) ? find_imported_copy(options.directory, session.group) : "";
     result.plan = plan_import(status, options.directory, path);
     if (!approve_plan(result.plan, options.consent)) return result;
+    if (result.plan.steps.empty()) {
+        result.is_executed = true;
+        result.summary =
+            "Nothing was changed, because the application on this node already has the group's "
+            "data from an earlier import, restore or recovery.";
+        return result;
+    }
     begin_step(result.plan.steps.front());
     if (path.empty())
         path =

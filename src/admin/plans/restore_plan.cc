@@ -226,10 +226,7 @@ Plan plan_import(const status::Status& status, const std::string& directory,
                     "an import or a restore of the group is unfinished. Repeat that command on its "
                     "node, or pass its file to 'assentctl restore'");
     } else if (!status.application.awaits_import && status.ancestor && status.application.applied) {
-        plan.refuse(checks::kAlreadyImported,
-                    "the application on this node already has the group's data from an earlier "
-                    "import, restore or recovery. If you have repeated an interrupted import, "
-                    "nothing is left to do");
+        return plan;
     } else if (!status.application.awaits_import) {
         plan.refuse(
             checks::kNoData,

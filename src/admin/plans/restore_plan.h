@@ -20,7 +20,6 @@ inline constexpr Check kAbsentNodes{"absent-nodes"}, kOtherCluster{"other-cluste
 inline constexpr Check kLastingLeases{"lasting-leases"}, kUnknownLeases{"unknown-leases"};
 inline constexpr Check kUnsavedData{"unsaved-data"}, kQuorumPause{"quorum-pause"};
 inline constexpr Check kNoData{"no-data", int(ExitCode::bad_configuration)};
-inline constexpr Check kAlreadyImported{"already-imported", 108};
 }  // namespace restore_check
 
 // The checks that --force can override.

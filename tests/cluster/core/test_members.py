@@ -149,7 +149,7 @@ def test_successor_receives_what_was_not_acknowledged():
         assert cluster[2].ctl("member", "forget", "a").rc == 108
         successor.kill()
         wait_for(lambda: cluster[2].ctl("member", "forget", "a").rc == 0, 30, "the name to be free")
-        assert cluster[2].ctl("member", "forget", "a").rc == 105
+        assert cluster[2].ctl("member", "forget", "a").json["changed"] is False
 
 
 @pytest.mark.ci
@@ -766,7 +766,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             imported = cluster[2].ctl(*command, "--yes", force, timeout=90)
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
             repeated = cluster[2].ctl(*command, "--yes")
-            assert repeated.rc == 108 and "already-imported" in repeated.err, str(repeated)
+            assert repeated.rc == 0 and not repeated.json["changed"], str(repeated)
             written = cluster[3].ctl("debug", "write", "--acks", "all", input="+3", timeout=20)
             assert written.rc == 0, str(written)
             assert programs.check_same_stores(read) == 13

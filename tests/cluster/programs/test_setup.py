@@ -58,6 +58,7 @@ def test_third_node_joins_and_nodes_and_arbiter_are_removed():
             operator.ctl(beta, "cluster remove node3 --yes")
         assert [host.expected_votes() for host in (alpha, beta)] == [3, 3]
         operator.ctl(gamma, "cluster leave --yes")
+        assert "is not a node" in operator.ctl(gamma, "cluster leave")
         assert glob.glob(f"{gamma.state_directory}/kv.replaced-*/state-a")
         assert not any(process.alive for process in gamma.processes())
         wait_no_findings(alpha, beta)
@@ -87,6 +88,7 @@ def test_mistaken_commands_leave_a_fresh_host_unchanged():
         token = f"join-1:{'0' * 32}"
         alpha.run("mkfifo", "/run/silent")
         for arguments, code, text in (
+            ("leave", 0, "is not a node"),
             ("create --address 192.0.2.1", 64, "not an address of this host"),
             ("create --keep-file /missing", 64, "existing file"),
             ("create --backup /missing", 65, "/missing"),
@@ -96,7 +98,6 @@ def test_mistaken_commands_leave_a_fresh_host_unchanged():
             (f"join {token}@{alpha.address}", 64, "has issued the token"),
             (f"join {token}@192.0.2.1", 1, "Network is unreachable"),
             ("join -t 0.1 - <>/run/silent", 124, "no token has arrived"),
-            ("leave", 64, "--yes"),
         ):
             assert text in operator.ctl(alpha, f"cluster {arguments}", code)
         assert not os.listdir(f"{alpha.directory}/etc")

@@ -97,7 +97,10 @@ struct BackupCommand : Command {
         Output output{fmt::format("saved and verified: {} ({}{})\n", saved.path,
                                   fmt::join(groups, ", "),
                                   omits_settings ? "" : " and the settings"),
-                      {{"file", saved.path}, {"groups", groups}, {"stale", saved.is_stale}}};
+                      {{"changed", true},
+                       {"file", saved.path},
+                       {"groups", groups},
+                       {"stale", saved.is_stale}}};
         if (saved.is_stale) {
             output.notes =
                 "assentctl: warning: the backup may lack recent writes, because no master has "
@@ -235,6 +238,7 @@ struct RepairReplica : Command {
                               "snapshot, run 'assentctl restore'");
         require_done(load_snapshot(client, time_limit, reader, header));
         Output output = format_snapshot_header(header, "restored", file);
+        output.json["changed"] = true;
         if (header.history == SnapshotHistory()) {
             output.notes =
                 "assentctl: warning: the file does not record its history. If the cluster was "

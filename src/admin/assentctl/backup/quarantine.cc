@@ -175,11 +175,9 @@ Output run_quarantine_save(const Context& context, const std::string& path,
             fmt::format("assentctl: warning: confirmed writes may be missing: {}\n", gap);
     output.text = fmt::format("saved and verified: {} (group {}, index {}, from {})\n",
                               target.string(), header.group, header.index, directory.string());
-    output.json = {{"file", target.string()},
-                   {"directory", directory.string()},
-                   {"group", header.group},
-                   {"index", header.index},
-                   {"stale", !gap.empty()}};
+    output.json = {
+        {"changed", true},       {"file", target.string()}, {"directory", directory.string()},
+        {"group", header.group}, {"index", header.index},   {"stale", !gap.empty()}};
     return output;
 } catch (const fs::filesystem_error& error) {
     throw Failure(fmt::format("cannot save the quarantined data: {}: {}", error.path1().string(),

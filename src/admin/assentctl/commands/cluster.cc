@@ -157,11 +157,10 @@ struct DrainNode : ChangeCommand {
 
 struct ResumeNode : ChangeCommand {
     admin::Outcome change(Context& context) override {
-        return {{},
+        if (!admin::end_drain(context.session)) return {{}, true, "This node was not drained."};
+        return {{{}, {"Ending the reservation"}, {}},
                 true,
-                admin::end_drain(context.session)
-                    ? "Keep this node running. Other nodes can now be drained."
-                    : "This node was not drained."};
+                "Keep this node running. Other nodes can now be drained."};
     }
 };
 

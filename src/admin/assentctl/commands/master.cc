@@ -30,11 +30,13 @@ struct HandOver : Command {
     }
     Output run(Context& context) override {
         const uint32_t node = name.empty() ? 0 : context.resolve_node(name);
+        const bool is_master = node && require_status(context.request_status()).master == node;
         pb::Request request;
         request.mutable_move_master()->set_node(node);
         require_done(context.send(std::move(request)));
         const std::string target = node ? " to " + context.names().describe(node) : "";
-        return {fmt::format("done: mastership handed over{}\n", target), {{"outcome", "done"}}};
+        return {fmt::format("done: mastership handed over{}\n", target),
+                {{"outcome", "done"}, {"changed", !is_master}}};
     }
 };
 

@@ -5,7 +5,6 @@
 
 #include "admin/assentctl/commands/acks.h"
 #include "admin/assentctl/table.h"
-#include "admin/diagnosis/finding.h"
 #include "admin/diagnosis/number_format.h"
 #include "admin/plans/backlog.h"
 #include "common/codec/member_table.h"
@@ -253,12 +252,10 @@ struct ForgetMember : Command {
                                 node.empty() ? client.requests.node() : context.resolve_node(node),
                                 name);
         if (!kept)
-            return make_plain_error(ExitCode::no_such_key,
-                                    "the group keeps no position under that name for the node",
-                                    fmt::format("Run '{} member list'",
-                                                diagnosis::name_assentctl(context.session.group)));
+            return {"Nothing was changed, because the node has no position under that name.\n",
+                    {{"outcome", "done"}, {"changed", false}}};
         admin::forget_position(client, context.session.deadline(), *kept);
-        return {"done\n", {{"outcome", "done"}}};
+        return {"done\n", {{"outcome", "done"}, {"changed", true}}};
     }
 };
 

@@ -20,6 +20,7 @@ void require_unforced(const pb::Reply& reply, const admin::Check& check,
 struct Bootstrap : Command {
     static constexpr admin::Check kNodesMissing{"nodes-missing"};
     admin::Consent consent;
+    bool has_changed = false;
 
     void declare(Arguments& arguments) override {
         arguments.add_force(consent, {kNodesMissing}).help +=
@@ -40,21 +41,24 @@ struct Bootstrap : Command {
             output.text += fmt::format("done: group {}: {}\n", group, reply.reason());
             output.json["groups"][group] = reply.reason();
         }
+        output.json["changed"] = has_changed;
         return output;
     }
 
     // The request is repeated, because the nodes may have only just started, and because another
     // node may be the one that performs the bootstrap.
-    pb::Reply bootstrap(const admin::Session& session, const std::string& group) const {
+    pb::Reply bootstrap(const admin::Session& session, const std::string& group) {
         pb::Request request;
         request.mutable_bootstrap()->set_force(consent.overrides(kNodesMissing));
         pb::Reply reply = session.send_once(group, request, session.deadline());
         const std::set temporary{pb::NEEDS_FORCE, pb::OTHER_ERROR, pb::BUSY, pb::NO_MAJORITY};
         while (temporary.contains(reply.code()) && admin::pause_before_retry(session.deadline())) {
+            has_changed = true;
             reply = session.send_once(group, request, session.deadline());
             if (reply.code() == pb::DONE && !reply.index())
                 reply.set_reason("the group now exists");
         }
+        has_changed |= reply.index() != 0;
         return reply;
     }
 };
@@ -72,6 +76,7 @@ struct NewHistory : Command {
         pb::Request request;
         request.mutable_new_history()->set_min_fencing_number(min_fencing_number);
         admin::Outcome outcome;
+        outcome.plan.steps.emplace_back("Starting a new history");
         outcome.plan.consequences.emplace_back(
             "A new history keeps all data, but permanently raises the fencing numbers, restarts "
             "the master task of a state machine, and makes the clients of assent-etcd read their "
@@ -173,7 +178,7 @@ struct Skip : Command {
         request.mutable_skip()->set_force(consent.overrides(kNotStopped));
         const pb::Reply reply = context.send(std::move(request));
         require_unforced(reply, kNotStopped);
-        return format_outcome({{}, true, "done: " + reply.reason()});
+        return format_outcome({{{}, {"Skipping the write"}, {}}, true, "done: " + reply.reason()});
     }
 };
 

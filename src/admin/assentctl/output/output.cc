@@ -138,6 +138,7 @@ Output format_outcome(const admin::Outcome& outcome) {
     }
     Output output{escape_lines(text + outcome.summary),
                   {{"outcome", outcome.is_executed ? "done" : "plan"},
+                   {"changed", outcome.has_changed()},
                    {"summary", outcome.summary},
                    {"steps", plan.steps},
                    {"consequences", plan.consequences},

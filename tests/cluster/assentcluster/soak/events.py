@@ -12,7 +12,7 @@ from .load import GROUPS
 from .servers import APPLICATIONS
 
 # These are exit codes of assentctl.
-INVALID_CONFIGURATION, NOT_FOUND, ALREADY_EXISTS = 78, 105, 108
+INVALID_CONFIGURATION, ALREADY_EXISTS = 78, 108
 # The ledgers are small so that they are compacted often.
 ASSENT_CONF = f"""\
 assent {{
@@ -171,7 +171,7 @@ def rotate_client_key(site):
     site.administer(site.choose_node(), f"key add web --read kv {install_key(1)}")
     site.complete(site.choose_node(), remote_read)
     site.administer(site.choose_node(), "key rotate web >/dev/null", [ALREADY_EXISTS])
-    site.administer(site.choose_node(), "key revoke --yes web", [NOT_FOUND])
+    site.administer(site.choose_node(), "key revoke --yes web")
     checks.check_recovery(site)
     site.complete(site.choose_node(), "key trust-local --yes")
     assert site.try_command(site.choose_node(), remote_read)[0] == 69, "a revoked key works"
@@ -209,7 +209,7 @@ def forget_subscriber(site):
     node = site.choose_victim()
     node.systemctl("disable", "cpg")
     site.load.forget_position(node)
-    site.administer(node, "-g cpg member forget soak", [NOT_FOUND])
+    site.administer(node, "-g cpg member forget soak")
     node.systemctl("enable", "cpg")
 
 

@@ -337,9 +337,16 @@ TEST_F(CtlCommands, ConfirmedWriteWithDiscardedResultReportsUnknown) {
 }
 
 TEST_F(CtlCommands, MoveMaster) {
+    status::Status state;
+    state.master = 3;
+    daemon.queue_json(to_json(state));
+    daemon.queue_reply(pb::DONE);
+    EXPECT_EQ(Json::parse(run({"-o", "json", "master", "move", "3"}).out)["changed"], false);
+    state.master = 1;
+    daemon.queue_json(to_json(state));
     daemon.queue_reply(pb::DONE);
     EXPECT_EQ(run({"master", "move", "3"}).out, "done: mastership handed over to node 3\n");
-    EXPECT_EQ(daemon.requests.front().move_master().node(), 3u);
+    EXPECT_EQ(daemon.requests.at(3).move_master().node(), 3u);
     daemon.queue_reply(pb::OTHER_ERROR, "that node cannot take it");
     EXPECT_EQ(run({"master", "move"}).code, ExitCode::error);
 }

@@ -158,7 +158,8 @@ TEST_F(PlanRestore, ImportNeedsAnAttachedApplicationWithExistingData) {
     };
     EXPECT_STREQ(refuse(), "no-data");
     status_.ancestor = {"old", 1};
-    EXPECT_STREQ(refuse(), "already-imported");
+    EXPECT_STREQ(refuse(), "");
+    EXPECT_TRUE(plan_import(status_, "/backups").steps.empty());
     status_.application.awaits_import = true;
     EXPECT_STREQ(refuse(), "");
     status_.is_restoring = true;

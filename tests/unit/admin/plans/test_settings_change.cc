@@ -222,8 +222,9 @@ TEST_F(ClientKeys, PrincipalKeepsItsRightsDuringRotationsAndLosesThemWhenRevoked
     EXPECT_EQ(change(Kind::revoke, "web"), "batch");
     EXPECT_EQ(settings::get_values(facts.document),
               (Section{{"kv.read", "key:batch"}, {"kv.status", "key:*"}}));
-    for (const Kind kind : {Kind::rotate, Kind::revoke, Kind::revoke_previous})
+    for (const Kind kind : {Kind::rotate, Kind::revoke_previous})
         EXPECT_EQ(change(kind, "web"), "no-such-key");
+    EXPECT_EQ(change(Kind::revoke, "web"), "batch");
 }
 
 TEST_F(ClientKeys, KeyHasExactlyTheNamedPermissions) {
