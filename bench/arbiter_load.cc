@@ -20,6 +20,7 @@
 #include "bench/generator/cpu.h"
 #include "common/base/clock.h"
 #include "common/base/descriptors.h"
+#include "tests/support/enrollment.h"
 
 namespace assent {
 namespace {
@@ -95,15 +96,12 @@ class Load {
     static double seconds_since(int64_t since) { return double(raw_now_us() - since) / 1e6; }
 
     void register_clusters() {
+        std::vector<net::TlsKey> keys;
         for (size_t i = 0; i < clusters_.size(); ++i) {
-            const std::string identity = fmt::format("{:032x}", i * 2654435761u);
-            clusters_[i].key = {identity, std::string(32, 'k')};
-            pb::ArbiterControl request;
-            std::string hex;
-            for (int b = 0; b < 32; ++b) hex += "6b";
-            request.set_add(identity + (":" + hex));
-            send_control_request(options_.socket, request);
+            clusters_[i].key = {fmt::format("{:032x}", i * 2654435761u), std::string(32, 'k')};
+            keys.push_back(clusters_[i].key);
         }
+        test::enroll_clusters(options_.socket, uint16_t(std::stoul(options_.port)), keys);
     }
 
     void connect() {

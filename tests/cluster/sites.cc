@@ -15,9 +15,8 @@
 #include <list>
 
 #include "arbiter/connection/arbiter_client.h"
-#include "arbiter/connection/control_client.h"
 #include "common/base/descriptors.h"
-#include "common/net/token_key.h"
+#include "tests/support/enrollment.h"
 
 namespace assent {
 namespace {
@@ -75,9 +74,7 @@ int main(int argc, char** argv) {
     for (const std::string& site : std::vector<std::string>(argv + 1, argv + argc)) {
         const net::TlsKey key{fmt::format("{:0<32x}", std::hash<std::string>()(site)),
                               std::string(32, 'k')};
-        pb::ArbiterControl request;
-        request.set_add(net::format_key_line(key));
-        arbiter::send_control_request("/run/assent-arbiter/assent-arbiterd.sock", request);
+        test::enroll_clusters("/run/assent-arbiter/assent-arbiterd.sock", net::kArbiterPort, {key});
         const size_t colon = site.rfind(':');
         const std::string kinds = site.substr(colon + 1, std::size(kNodeNames));
         for (uint32_t id = 1; id <= kinds.size(); ++id)

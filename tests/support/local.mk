@@ -2,4 +2,4 @@
 check_LIBRARIES += tests/support/libmemory_env.a
 tests_support_libmemory_env_a_SOURCES = tests/support/memory_env.cc tests/support/memory_env.h
 
-EXTRA_DIST += tests/support/application_runs.h
+EXTRA_DIST += tests/support/application_runs.h tests/support/enrollment.h

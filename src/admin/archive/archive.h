@@ -23,7 +23,7 @@ struct Manifest {
     std::string host;
     // The data may have been outdated when it was saved.
     bool is_stale = false;
-    // The output of `assentctl arbiter key`, which is secret, or empty.
+    // The cluster's secret key for its arbiters, as IDENTITY:HEXKEY, or empty.
     std::string arbiter_key;
     // The kind of each group's application, such as "kv", by the group's name.
     std::map<std::string, std::string> applications;

@@ -57,7 +57,6 @@ const CommandTable& get_command_table() {
         {"arbiter list", "list the arbiters with their states", make_arbiter_list},
         {"arbiter add", "give the cluster's key to an arbiter, and use it", make_arbiter_add},
         {"arbiter remove", "stop using an arbiter on all nodes", make_arbiter_remove},
-        {"arbiter key", "print the secret key for 'assent-arbiterctl add -'", make_arbiter_key},
         {"master", "show or move the master", make_master_show},
         {"master move", "transfer mastership to another node", make_handover},
         {"config", "show or change the cluster's settings"},

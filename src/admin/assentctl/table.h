@@ -32,7 +32,7 @@ CommandFactory make_repair_replica;
 CommandFactory make_report;
 CommandFactory make_restore, make_group_import;
 CommandFactory make_send, make_subscribe, make_member_list, make_member_forget;
-CommandFactory make_debug_sessions, make_ledger_status, make_arbiter_key;
+CommandFactory make_debug_sessions, make_ledger_status;
 CommandFactory make_try;
 CommandFactory make_txn;
 CommandFactory make_wait;

@@ -7,6 +7,7 @@
 
 #include "common/net/frames.h"
 #include "common/net/tcp.h"
+#include "common/net/token_key.h"
 
 namespace assent::admin {
 namespace {
@@ -34,6 +35,10 @@ Fd connect_socket(const std::string& host, uint16_t port) {
     fail(fmt::format("cannot connect to TCP port {} of {}: {}", port, host, cause));
 }
 
+net::TlsKey Token::read_key(std::string_view purpose) const {
+    return secret_file.empty() ? key : net::read_token_key(purpose, secret_file);
+}
+
 Token parse_token(std::string_view text) {
     text = text.substr(0, text.find_last_not_of(" \r\n") + 1);
     const size_t at = text.find('@');
@@ -59,6 +64,18 @@ void Connection::wait(short events, TimePoint deadline) const {
         fail("the other side did not respond in time");
 }
 
+void Connection::wait_to_send(TimePoint deadline) const {
+    if (errno != EAGAIN) fail(kClosedError);
+    if (!tls_.is_waiting_for_input())
+        wait(POLLOUT, deadline);
+    else if (!tls_.has_input())
+        wait(POLLIN, deadline);
+}
+
+void Connection::finish_handshake(TimePoint deadline) {
+    while (tls_.send(nullptr, 0) < 0) wait_to_send(deadline);
+}
+
 void Connection::send(const std::string& frame, TimePoint deadline) {
     std::string bytes = net::frame_length(frame.size()) + frame;
     for (size_t offset = 0; offset < bytes.size();) {
@@ -66,12 +83,8 @@ void Connection::send(const std::string& frame, TimePoint deadline) {
         const ssize_t size = tls_.send(&buffer, 1);
         if (size >= 0)
             offset += size_t(size);
-        else if (errno != EAGAIN)
-            fail(kClosedError);
-        else if (!tls_.is_waiting_for_input())
-            wait(POLLOUT, deadline);
-        else if (!tls_.has_input())
-            wait(POLLIN, deadline);
+        else
+            wait_to_send(deadline);
     }
     while (!tls_.flush()) {
         if (errno != EAGAIN) fail(kClosedError);

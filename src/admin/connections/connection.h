@@ -14,10 +14,18 @@ namespace assent::admin {
 // Returns a connected non-blocking socket. Throws Failure after two seconds per address.
 Fd connect_socket(const std::string& host, uint16_t port);
 
+// The token of a command. The operator may have given neither `key` nor `secret_file`.
 struct Token {
-    net::TlsKey key;
+    net::TlsKey key{};
     // The node that has issued a join token. Empty in the token of an arbiter.
-    std::string host;
+    std::string host{};
+    // The file with a secret that was chosen in advance, which replaces `key`.
+    std::string secret_file{};
+
+    bool is_given() const { return !key.identity.empty() || !secret_file.empty(); }
+    // Returns `key`, or reads the file as net::read_token_key() does. Call it only when the key is
+    // needed, so that a command whose work is done needs no file.
+    net::TlsKey read_key(std::string_view purpose) const;
 };
 
 // Parses "IDENTITY:SECRET" or "IDENTITY:SECRET@HOST". Throws a Failure that omits the secret.
@@ -31,6 +39,8 @@ class Connection {
     // Acts as the server on an accepted non-blocking socket.
     Connection(Fd socket, net::Tls::SecretLookupFn find_secret);
 
+    // Completes the handshake without sending a frame, which proves that the server has the key.
+    void finish_handshake(TimePoint deadline);
     void send(const std::string& frame, TimePoint deadline);
     std::string receive(TimePoint deadline);
     // Returns the client's identity after the server has received a frame.
@@ -39,6 +49,8 @@ class Connection {
 
   private:
     void wait(short events, TimePoint deadline) const;
+    // Waits until a failed call of Tls::send() can be repeated. Reads errno.
+    void wait_to_send(TimePoint deadline) const;
 
     Fd socket_;
     net::Tls tls_;

@@ -19,6 +19,8 @@ namespace assent::admin {
 inline constexpr Check kSettingsQuorum{"settings-quorum", 106};
 inline constexpr Check kNotMember{"not-a-member", 77};
 inline constexpr Check kReserved{"reserved"};
+// A check of the commands that need a token unless their work is done.
+inline constexpr Check kNoToken{"no-token", 77};
 
 struct ClusterFacts {
     // This node's ID.

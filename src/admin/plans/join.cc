@@ -151,6 +151,37 @@ std::string bootstrap_if_last(const Session& session) {
 
 // ---- cluster join
 
+bool has_running_agent(const std::string& address) {
+    pb::NodeIntent node;
+    node.add_addresses(address);
+    return accepts_connections(node, kAgentPort);
+}
+
+bool matches_options(const pb::NodeIntent& node, const NodeOptions& options) {
+    return (options.name.empty() || options.name == node.name()) &&
+           (options.addresses.empty() || std::ranges::equal(options.addresses, node.addresses()));
+}
+
+// Returns whether this host is a node as `options` describe it, in the same cluster as the host
+// `issuer` unless that is empty.
+bool has_joined(const std::string& issuer, const NodeOptions& options) {
+    const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
+    const auto local = std::ranges::find_if(nodes, is_local_node);
+    if (read_agent_state().phase() != pb::AgentState::FINISHED || settings::is_host_removed() ||
+        local == nodes.end() || local->state() != pb::NodeIntent::ACTIVE ||
+        !matches_options(*local, options))
+        return false;
+    if (issuer.empty()) return true;
+    if (!has_running_agent(issuer))
+        return std::ranges::any_of(nodes, [&issuer](const pb::NodeIntent& node) {
+            return node.name() == issuer || std::ranges::count(node.addresses(), issuer);
+        });
+    // An agent answers without an error only if this host has its key and is in its nodelist.
+    pb::NodeIntent other;
+    other.add_addresses(issuer);
+    return call_agents({other}, {}).at(other.id()).error().empty();
+}
+
 // Sends requests with a token to the agent that has issued it.
 struct Issuer {
     Token token;
@@ -512,7 +543,16 @@ Outcome create_cluster(const Session& session, const Consent& consent,
     return outcome;
 }
 
-std::string issue_token(const Session& session, Seconds lifetime) {
+std::string find_issuer_address() {
+    const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
+    const auto local = std::ranges::find_if(nodes, is_local_node);
+    if (local == nodes.end() || local->state() != pb::NodeIntent::ACTIVE)
+        fail("this host is not a node of the cluster. Create the token on another node");
+    return local->addresses(0);
+}
+
+std::pair<pb::IssuedToken, bool> issue_token(const Session& session, const net::TlsKey& key,
+                                             Seconds lifetime) {
     constexpr int kMaxTokens = 64;
     const Fd lock = lock_installation(session);
     if (read_agent_state().phase() < pb::AgentState::STARTING)
@@ -521,25 +561,24 @@ std::string issue_token(const Session& session, Seconds lifetime) {
             "and 'assentctl cluster join' on the others, which keeps the data of an existing "
             "cluster",
             ExitCode::bad_configuration);
-    const Nodelist nodes = list_nodes(read_conf_text(kCorosyncConfPath));
-    const auto local = std::ranges::find_if(nodes, is_local_node);
-    if (local == nodes.end() || local->state() != pb::NodeIntent::ACTIVE)
-        fail("this host is not a node of the cluster. Create the token on another node");
-    pb::Probe probe;
-    probe.add_targets()->set_host(local->addresses(0));
-    probe.mutable_targets(0)->set_port(kAgentPort);
-    if (!run_probe(probe, 0).errors().empty())
+    if (!has_running_agent(find_issuer_address()))
         fail("assent-agent is not running. Run: systemctl enable --now assent-agent");
-    const net::TlsKey key = net::generate_token_key("join");
-    update_agent_state([&](pb::AgentState& state) {
+    bool is_new = false;
+    const pb::AgentState stored = update_agent_state([&](pb::AgentState& state) {
         auto& tokens = *state.mutable_tokens();
-        if (tokens.size() >= kMaxTokens) tokens.erase(tokens.begin());
+        const auto known = std::ranges::find(tokens, key.identity, &pb::IssuedToken::identity);
+        is_new = known == tokens.end() || known->expires_ms() <= wall_now_ms();
+        if (!is_new) return;
+        if (known != tokens.end())
+            tokens.erase(known);
+        else if (tokens.size() >= kMaxTokens)
+            tokens.erase(std::ranges::min_element(tokens, {}, &pb::IssuedToken::expires_ms));
         pb::IssuedToken& token = *tokens.Add();
         token.set_identity(key.identity);
         token.set_secret(key.secret);
         token.set_expires_ms(wall_now_ms() + int64_t(lifetime.count() * 1000));
     });
-    return net::format_key_line(key) + "@" + local->addresses(0);
+    return {*std::ranges::find(stored.tokens(), key.identity, &pb::IssuedToken::identity), is_new};
 }
 
 SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
@@ -562,9 +601,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         host.state.command().starts_with("join") && host.state.phase() != pb::AgentState::FINISHED;
     const bool has_installed =
         host.state.command() == facts.token && host.state.phase() >= pb::AgentState::STARTING;
-    if (is_listed && ((!options.name.empty() && options.name != plan.node.name()) ||
-                      (!options.addresses.empty() &&
-                       !std::ranges::equal(options.addresses, plan.node.addresses()))))
+    if (is_listed && !matches_options(plan.node, options))
         plan.refuse(kAlreadyMember,
                     fmt::format("this host is the node {}, whose name and addresses "
                                 "this command cannot change",
@@ -645,19 +682,34 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
 
 Outcome join_cluster(const Session& session, const Consent& consent, const Token& token,
                      const JoinOptions& options) {
-    if (token.host.empty())
+    if (token.is_given() && token.host.empty())
         fail(
             "this is not a join token. Create one with 'assentctl cluster token' on a node of the "
             "cluster",
             ExitCode::bad_data);
-    if (is_local_host(token.host))
+    if (!token.host.empty() && is_local_host(token.host))
         fail("this host has issued the token. Run the command on the new node", ExitCode::usage);
     const Fd lock = lock_installation(session);
+    const bool is_member = has_joined(token.host, options);
+    const Outcome unchanged{{},
+                            !consent.is_dry_run,
+                            "Nothing was changed, because this host has already joined."};
+    if (is_member && !options.replaces_node) return unchanged;
+    if (!token.is_given())
+        throw Refused(
+            {{kNoToken,
+              "this host needs a token to join. Run 'assentctl cluster token' on a node of the "
+              "cluster"}});
+    const net::TlsKey key = token.read_key("join");
+    // A host replaces its data only once for each token.
+    if (is_member && read_agent_state().command() == key.identity) return unchanged;
     const pb::AgentState state = update_agent_state([](pb::AgentState& next) {
         if (next.host_secret().empty())
             next.set_host_secret(net::generate_secret(net::kProofBytes));
     });
-    const Issuer issuer{token, state.host_secret(), step_timeout(session) + Seconds(30)};
+    const Issuer issuer{{key, token.host},
+                        state.host_secret(),
+                        step_timeout(session) + Seconds(30)};
     const JoinFacts facts = collect_join_facts(issuer, options);
     const SetupPlan plan = plan_join(facts, options);
     if (std::ranges::count(plan.kinds, SetupStep::install) &&
@@ -689,7 +741,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
     std::string missing;
     const auto execute = [&](SetupStep step) {
         switch (step) {
-            case SetupStep::install: return install(plan.installation, token.key.identity);
+            case SetupStep::install: return install(plan.installation, key.identity);
             case SetupStep::announce:
                 renewer.emplace(Nodelist{plan.node}, std::bind_front(&Issuer::change, &issuer));
                 return change_state(pb::NodeIntent::JOINING);

@@ -38,8 +38,12 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
 Outcome create_cluster(const Session& session, const Consent& consent,
                        const CreateOptions& options);
 
-// Records a new join token on this host, and returns its text.
-std::string issue_token(const Session& session, Seconds lifetime);
+// Makes this host accept `key` as a join token. Returns the stored token, and whether it is new.
+// A token that is still valid stays unchanged, so that a repetition does not extend its life.
+std::pair<pb::IssuedToken, bool> issue_token(const Session& session, const net::TlsKey& key,
+                                             Seconds lifetime);
+// Returns the address with which other hosts reach this node's agent.
+std::string find_issuer_address();
 
 struct JoinOptions : NodeOptions {
     bool replaces_node = false;
@@ -62,6 +66,8 @@ struct JoinFacts {
 };
 
 SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options);
+// Does not use the token if this host has already joined the cluster of `token.host`, or any
+// cluster if that is empty.
 Outcome join_cluster(const Session& session, const Consent& consent, const Token& token,
                      const JoinOptions& options);
 

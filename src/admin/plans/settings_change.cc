@@ -286,16 +286,56 @@ std::set<std::string> find_unknown_names(const Section& before, const Section& a
     return names;
 }
 
-void send_arbiter_key(const Session& session, const std::string& address, const Token& token) {
+// Returns the line with the cluster's key.
+std::string read_arbiter_key(const Session& session) {
     pb::Request request;
     request.mutable_arbiter_key();
     const pb::Reply key = session.call("", request, deadline_after(Seconds(5)));
     require_done(key, "cannot read the cluster's key");
+    return key.result();
+}
+
+Connection connect_to_arbiter(const std::string& address, const net::TlsKey& key) {
     pb::Probe probe;
     add_arbiter_target(probe, address);
-    Connection connection(probe.targets(0).host(), uint16_t(probe.targets(0).port()), token.key);
+    return {probe.targets(0).host(), uint16_t(probe.targets(0).port()), key};
+}
+
+// Throws Failure if the arbiter is unreachable.
+bool has_cluster_key(const Session& session, const std::string& address) {
+    Connection connection = connect_to_arbiter(address, parse_token(read_arbiter_key(session)).key);
     try {
-        connection.send(key.result(), deadline_after(Seconds(10)));
+        connection.finish_handshake(deadline_after(Seconds(10)));
+        return true;
+    } catch (const Failure&) {
+        return false;
+    }
+}
+
+// Puts the step that sends the cluster's key before all others, unless the arbiter has the key.
+void plan_arbiter_key(const Session& session, const std::string& address, const Token& token,
+                      bool is_listed, SettingsPlan& plan) {
+    if (has_cluster_key(session, address)) return;
+    plan.insert(0, {SettingsStep::send_key, address}, "Sending the cluster's key to " + address);
+    if (!token.is_given())
+        plan.refuse(kNoToken, fmt::format("{} does not have the cluster's key. Run "
+                                          "'assent-arbiterctl token' there, and pass that token",
+                                          address));
+    // Any holder of the secret can pose as an arbiter that has lost its state. An unattended
+    // repetition must not give it the key that the real arbiter still accepts.
+    if (is_listed && !token.secret_file.empty())
+        plan.refuse(kArbiterLacksKey,
+                    fmt::format("the settings already list {}, but that host does not accept the "
+                                "cluster's key. Another holder of the secret may be posing as the "
+                                "arbiter. Use a token from 'assent-arbiterctl token' instead",
+                                address));
+}
+
+void send_arbiter_key(const Session& session, const std::string& address, const Token& token) {
+    const std::string key = read_arbiter_key(session);
+    Connection connection = connect_to_arbiter(address, token.read_key("arbiter"));
+    try {
+        connection.send(key, deadline_after(Seconds(10)));
     } catch (const Failure& failure) {
         fail(fmt::format("{} did not accept the token ({}). Create a new one there with "
                          "'assent-arbiterctl token'",
@@ -304,6 +344,21 @@ void send_arbiter_key(const Session& session, const std::string& address, const 
     }
     const std::string reply = connection.receive(deadline_after(Seconds(10)));
     if (reply != "ok") fail(fmt::format("{} refused the key: {}", address, reply));
+}
+
+// Gives the key to an arbiter that the settings already list. This needs no quorum, and does not
+// wait for the arbiter's vote, which can depend on other arbiters that lack the key too.
+Outcome enroll_at_listed_arbiter(const Session& session, const Consent& consent,
+                                 const std::string& address, const Token& token) {
+    SettingsPlan plan;
+    plan_arbiter_key(session, address, token, true, plan);
+    Outcome outcome =
+        plan.run(consent, [&](const SettingsStep&) { send_arbiter_key(session, address, token); });
+    outcome.summary = plan.steps.empty()
+                          ? "Nothing was changed, because the cluster already uses that arbiter."
+                          : "The arbiter has the cluster's key. To wait until its vote counts, "
+                            "run: assentctl wait redundant";
+    return outcome;
 }
 
 // Waits until the groups that can write use the arbiters of `facts`, and `added` counts.
@@ -369,7 +424,7 @@ std::string restore_arbiters(const Session& session, const pb::ClusterSettings& 
 Outcome run_settings_change(
     const Session& session, const Consent& consent, const EditValues& edit,
     const std::function<void(SettingsPlan&, const Names& added_arbiters)>& amend,
-    const std::optional<Token>& token) {
+    const Token& token) {
     const auto make_plan = [&](const ClusterFacts& facts) {
         Section values = settings::get_values(facts.document);
         edit(values);
@@ -390,8 +445,7 @@ Outcome run_settings_change(
     const DaemonConfig config = parse_config(settings::get_values(plan.document));
     Names late;
     const auto execute = [&](const SettingsStep& step) {
-        if (step.kind == SettingsStep::send_key)
-            return send_arbiter_key(session, step.name, *token);
+        if (step.kind == SettingsStep::send_key) return send_arbiter_key(session, step.name, token);
         if (step.kind == SettingsStep::bootstrap)
             return bootstrap_new_groups(session, consent.overrides(kAbsentNodes));
         if (step.kind == SettingsStep::write) {
@@ -529,7 +583,7 @@ Outcome change_settings(const Session& session, const Consent& consent, const Ed
             plan.add({SettingsStep::await_arbiters, address},
                      "Waiting until all groups use " + address);
     };
-    return run_settings_change(session, consent, edit, amend, std::nullopt);
+    return run_settings_change(session, consent, edit, amend, {});
 }
 
 Section parse_assignments(const Names& assignments, const std::string& prefix) {
@@ -622,12 +676,17 @@ void remove_group_values(Section& values, const std::string& name) {
 }
 
 Outcome change_arbiters(const Session& session, const Consent& consent, const std::string& address,
-                        const std::optional<Token>& token, const std::string& removed) {
-    if (token && !token->host.empty())
+                        const Token& token, const std::string& removed) {
+    if (!token.host.empty())
         fail(
             "this is a token for 'cluster join'. Run 'assent-arbiterctl token' on the arbiter's "
             "host",
             ExitCode::bad_data);
+    const Section current = settings::get_values(read_local_settings(session).settings());
+    const Names listed = settings::Values(current).list("arbiters");
+    const bool is_listed = std::ranges::count(listed, address);
+    if (is_listed && (removed == address || !std::ranges::count(listed, removed)))
+        return enroll_at_listed_arbiter(session, consent, address, token);
     bool is_removed = false;
     const auto edit = [&](Section& values) {
         Names arbiters = settings::Values(values).list("arbiters");
@@ -643,9 +702,12 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
         settings::set_list(values, "arbiters", arbiters);
     };
     const auto amend = [&](SettingsPlan& plan, const Names&) {
-        if (token)
-            plan.insert(0, {SettingsStep::send_key, address},
-                        "Sending the cluster's key to " + address);
+        const auto is_overridden = [&](const Refusal& item) {
+            return consent.overrides(item.check);
+        };
+        // An unreachable arbiter is among the refusals.
+        if (!address.empty() && std::ranges::all_of(plan.refusals, is_overridden))
+            plan_arbiter_key(session, address, token, is_listed, plan);
         if (!plan.steps.empty())
             plan.add({SettingsStep::await_arbiters, address},
                      "Waiting until all groups use the arbiters");

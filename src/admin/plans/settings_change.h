@@ -18,6 +18,7 @@ inline constexpr Check kDeviceTimeout{"device-timeout", 78};
 inline constexpr Check kAbsentNodes{"absent-nodes"};
 inline constexpr Check kArbiterUnreachable{"arbiter-unreachable"};
 inline constexpr Check kArbiterOnNode{"arbiter-on-node"};
+inline constexpr Check kArbiterLacksKey{"arbiter-lacks-key"};
 inline constexpr Check kArbiterRepeated{"arbiter-repeated", 78};
 inline constexpr Check kTieBreaker{"tie-breaker"};
 inline constexpr Check kQuotaTooSmall{"quota-too-small"};
@@ -78,9 +79,10 @@ void add_group_values(Section& values, const std::string& name, Section group_va
 void remove_group_values(Section& values, const std::string& name);
 
 // Adds the arbiter `address` unless it is empty, and removes `removed` unless it is empty. Restores
-// the previous arbiters if the groups cannot use the new ones.
+// the previous arbiters if the groups cannot use the new ones. Uses `token` only if the arbiter
+// lacks the cluster's key.
 Outcome change_arbiters(const Session& session, const Consent& consent, const std::string& address,
-                        const std::optional<Token>& token, const std::string& removed);
+                        const Token& token, const std::string& removed);
 
 // Returns what keeps the group from using the arbiters of `config`, including the new one at the
 // address `added`, or an empty string. Throws Failure if two addresses lead to the same arbiter.

@@ -7,7 +7,7 @@
 #include <cstdio>
 #include <cstring>
 #include <filesystem>
-#include <iostream>
+#include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
 
@@ -17,10 +17,13 @@
 #include "common/base/descriptors.h"
 #include "common/base/failure.h"
 #include "common/base/version.h"
+#include "common/net/token_key.h"
 #include "common/text/report.h"
 
 namespace assent::arbiterctl {
 namespace {
+
+using Json = nlohmann::ordered_json;
 
 constexpr const char* kCommandsHelp =
     "Commands:\n"
@@ -28,8 +31,6 @@ constexpr const char* kCommandsHelp =
     "arbiter\n"
     "  report          print the status, the logs and the state of this host for troubleshooting\n"
     "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
-    "  add -           add a cluster; reads the output of 'assentctl arbiter key' from standard "
-    "input\n"
     "  remove CLUSTER  remove the cluster whose key starts with CLUSTER, as shown by status";
 
 struct Arguments {
@@ -37,6 +38,11 @@ struct Arguments {
     bool json = false;
     bool is_forced = false;
     std::vector<std::string> command;
+    // The options of `token`.
+    std::string secret_file, revoked;
+    double ttl_s = net::kTokenLifetimeS;
+    uint32_t uses = 1;
+    bool should_list = false;
 };
 
 // Exits after --help or --version. Throws Failure if an option is invalid. The command is parsed by
@@ -44,7 +50,7 @@ struct Arguments {
 Arguments parse_arguments(int argc, char** argv) {
     Arguments arguments;
     std::string format = "text";
-    CLI::App app("Inspects the local assent-arbiterd, and adds or removes clusters.",
+    CLI::App app("Inspects the local assent-arbiterd, and manages its tokens and clusters.",
                  "assent-arbiterctl");
     app.footer(kCommandsHelp);
     app.set_help_flag("-h,--help", "print this help");
@@ -58,6 +64,22 @@ Arguments parse_arguments(int argc, char** argv) {
         ->type_name("SOCKET")
         ->take_last();
     app.add_flag("--force", arguments.is_forced, "remove a cluster whose nodes are connected");
+    const auto add_token_option = [&app](const char* name, auto& value, const char* placeholder,
+                                         const char* help) {
+        return app.add_option(name, value, help)->type_name(placeholder)->group("Options of token");
+    };
+    const auto file = add_token_option("--secret-file", arguments.secret_file, "FILE",
+                                       "accept the secret in FILE instead of printing a token");
+    const auto ttl = add_token_option("--ttl", arguments.ttl_s, "SECONDS",
+                                      "the time until the token expires (3600)");
+    const auto uses = add_token_option("--uses", arguments.uses, "N",
+                                       "the number of clusters that the token can add (1)");
+    const auto revoke = add_token_option("--revoke", arguments.revoked, "TOKEN",
+                                         "revoke a token; the part before the colon suffices");
+    revoke->excludes(file, ttl, uses);
+    app.add_flag("--list", arguments.should_list, "list the valid tokens without their secrets")
+        ->group("Options of token")
+        ->excludes(file, ttl, uses, revoke);
     app.add_option("COMMAND", arguments.command, "one of the commands below")->type_name("");
     try {
         app.parse(argc, argv);
@@ -69,33 +91,40 @@ Arguments parse_arguments(int argc, char** argv) {
     if (format != "text" && format != "json")
         throw Failure(fmt::format("invalid output format '{}': expected text or json", format),
                       EX_USAGE);
+    if (!(arguments.ttl_s > 0 && arguments.ttl_s <= net::kMaxTokenLifetimeS) || !arguments.uses)
+        throw Failure("--ttl and --uses must be positive, and --ttl at most 365 days", EX_USAGE);
+    if ((*file && arguments.secret_file.empty()) || (*revoke && arguments.revoked.empty()))
+        throw Failure("the values of --secret-file and --revoke must not be empty", EX_USAGE);
     arguments.json = format == "json";
     return arguments;
 }
 
-pb::ArbiterControl build_request(const std::vector<std::string>& command) {
+void fill_token_request(const Arguments& arguments, pb::ArbiterControl& request) {
+    if (arguments.should_list) return request.set_list_tokens(true);
+    if (!arguments.revoked.empty())
+        return request.set_revoke_token(arguments.revoked.substr(0, arguments.revoked.find(':')));
+    const net::TlsKey key = arguments.secret_file.empty()
+                                ? net::generate_token_key("arbiter")
+                                : net::read_token_key("arbiter", arguments.secret_file);
+    pb::ArbiterToken& token = *request.mutable_add_token();
+    token.set_identity(key.identity);
+    token.set_secret(key.secret);
+    token.set_expires_ms(wall_now_ms() + int64_t(arguments.ttl_s * 1000));
+    token.set_remaining_uses(arguments.uses);
+}
+
+pb::ArbiterControl build_request(const Arguments& arguments) {
+    const std::vector<std::string>& command = arguments.command;
     pb::ArbiterControl request;
-    if (command.size() == 1 && (command[0] == "status" || command[0] == "list")) {
+    if (command.size() == 1 && (command[0] == "status" || command[0] == "list"))
         request.set_status(true);
-    } else if (command == std::vector<std::string>{"token"}) {
-        request.set_token(true);
-    } else if (command == std::vector<std::string>{"add", "-"}) {
-        std::string line;
-        if (!std::getline(std::cin, line) || line.empty())
-            throw Failure(
-                "no key on standard input: expected the line that 'assentctl arbiter key' prints",
-                EX_DATAERR);
-        request.set_add(line);
-    } else if (command.size() == 2 && command[0] == "remove" && !command[1].empty()) {
+    else if (command == std::vector<std::string>{"token"})
+        fill_token_request(arguments, request);
+    else if (command.size() == 2 && command[0] == "remove" && !command[1].empty())
         request.set_remove(command[1]);
-    } else if (!command.empty() && command[0] == "add") {
-        throw Failure(
-            "pass the key on standard input with 'assent-arbiterctl add -', because other users "
-            "can see command-line arguments",
-            EX_USAGE);
-    } else {
+    else
         throw Failure("missing or invalid command; see 'assent-arbiterctl --help'", EX_USAGE);
-    }
+    request.set_force(arguments.is_forced);
     return request;
 }
 
@@ -119,29 +148,57 @@ std::string collect_report(const std::string& socket) {
     return ctl::concatenate_files(files);
 }
 
+// Returns the output of every command except `status`.
+std::string format_reply(const Arguments& arguments, const pb::ArbiterControl& request,
+                         const pb::ArbiterControlReply& reply) {
+    std::string text;
+    Json json{{"schema", 1}, {"changed", reply.has_changed()}}, tokens = Json::array();
+    for (const pb::ArbiterToken& token : reply.tokens()) {
+        text += fmt::format("{}: remaining uses: {}, expires in {} s\n", token.identity(),
+                            token.remaining_uses(), (token.expires_ms() - wall_now_ms()) / 1000);
+        tokens.push_back({{"id", token.identity()},
+                          {"remaining_uses", token.remaining_uses()},
+                          {"expires_ms", token.expires_ms()}});
+    }
+    if (request.list_tokens()) {
+        json["tokens"] = tokens;
+    } else if (request.has_add_token()) {
+        json.update(tokens.at(0));
+        if (arguments.secret_file.empty()) {
+            const pb::ArbiterToken& token = request.add_token();
+            json["token"] = text = net::format_key_line({token.identity(), token.secret()});
+            text += "\n";
+        }
+    } else if (!request.revoke_token().empty()) {
+        text = reply.has_changed() ? "Revoked the token.\n"
+                                   : "Nothing was changed, because no valid token has that name.\n";
+    } else if (reply.has_changed()) {
+        text = fmt::format(
+            "removed: {} ({} groups). If the cluster's configuration still lists this arbiter, "
+            "remove that entry.\n",
+            display_name(reply.cluster().cluster()), reply.cluster().groups_size());
+    } else {
+        text = "Nothing was changed, because no cluster has a key with that prefix.\n";
+    }
+    return arguments.json ? json.dump() + "\n" : text;
+}
+
 int run(int argc, char** argv) {
     const Arguments arguments = parse_arguments(argc, argv);
     if (arguments.command == std::vector<std::string>{"report"}) {
         print_output(collect_report(arguments.socket));
         return 0;
     }
-    pb::ArbiterControl request = build_request(arguments.command);
-    request.set_force(arguments.is_forced);
+    const pb::ArbiterControl request = build_request(arguments);
     const pb::ArbiterControlReply reply = arbiter::send_control_request(arguments.socket, request);
     if (reply.code() != 0) throw Failure(reply.reason(), int(reply.code()));
     std::string text;
-    if (reply.has_status())
-        text = arguments.json ? status_json(reply.status())
-                              : status_text(reply.status(), wall_now_ms());
-    else if (request.token())
-        text = reply.token() + "\n";
-    else if (request.what_case() == pb::ArbiterControl::kAdd)
-        text = fmt::format("added: {}\n", display_name(reply.cluster().cluster()));
+    if (!reply.has_status())
+        text = format_reply(arguments, request, reply);
+    else if (arguments.json)
+        text = status_json(reply.status());
     else
-        text = fmt::format(
-            "removed: {} ({} groups). If the cluster's configuration still lists this arbiter, "
-            "remove that entry.\n",
-            display_name(reply.cluster().cluster()), reply.cluster().groups_size());
+        text = status_text(reply.status(), wall_now_ms());
     print_output(text);
     return 0;
 }

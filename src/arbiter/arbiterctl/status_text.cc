@@ -182,8 +182,8 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
     std::string text = format_summary(status);
     if (status.clusters().empty())
         return text +
-               "\nTo add a cluster, run 'assentctl arbiter key' on one of its nodes and pipe the "
-               "output to:\n    assent-arbiterctl add -\n";
+               "\nTo add a cluster, run 'assent-arbiterctl token' here, and then run this on one "
+               "of its nodes:\n    assentctl arbiter add HOST TOKEN\n";
     std::vector<ctl::TableRow> clusters{{"cluster", "key", "state", "last contact", "reason"}};
     for (const pb::Site& site : status.sites())
         clusters.push_back({site.name(), site.key(), arbiter::name_state(site.state()),

@@ -11,7 +11,6 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/version.h"
-#include "common/net/token_key.h"
 
 namespace assent::arbiter {
 
@@ -21,8 +20,6 @@ constexpr size_t kMaxSessions = 32;
 constexpr size_t kMaxRequestBytes = 4u << 10;
 constexpr size_t kMaxReplyBytes = 256u << 20;
 constexpr int64_t kSessionTimeoutUs = 30'000'000;
-constexpr size_t kIdentityDigits = 32;
-constexpr size_t kKeyBytes = 32;
 constexpr size_t kMinPrefixDigits = 4;
 constexpr size_t kSiteKeyDigits = 8;
 // The time that the nodes have to reconnect after a start, before they count as missing.
@@ -36,18 +33,6 @@ pb::ArbiterControlReply make_error_reply(int code, const std::string& reason) {
 }
 
 }  // namespace
-
-Result<net::TlsKey> parse_key_line(const std::string& line) {
-    const auto keys = net::parse_keys(line);
-    if (!keys) return Error{keys.error()};
-    const net::TlsKey key = keys->empty() ? net::TlsKey() : keys->front();
-    const bool is_valid_identity =
-        key.identity.size() == kIdentityDigits &&
-        key.identity.find_first_not_of("0123456789abcdef") == std::string::npos;
-    if (keys->size() != 1 || !is_valid_identity || key.secret.size() != kKeyBytes)
-        return Error{"invalid key: expected the single line that 'assentctl arbiter key' prints"};
-    return key;
-}
 
 ControlServer::ControlServer(Loop& loop, RecordStore& store, Server& server,
                              const std::string& socket, Access access)
@@ -128,35 +113,36 @@ void ControlServer::send_durable_replies() {
 }
 
 pb::ArbiterControlReply ControlServer::execute_request(const pb::ArbiterControl& request) {
-    if (!request.add().empty()) return add_cluster(request.add());
+    if (request.has_add_token()) return add_token(request.add_token());
     if (!request.remove().empty()) return remove_cluster(request.remove(), request.force());
     pb::ArbiterControlReply reply;
-    if (request.token())
-        reply.set_token(net::format_key_line(server_.tokens().issue(raw_now_us())));
-    else
+    if (request.list_tokens()) {
+        for (const pb::ArbiterToken& token : store_.list_tokens())
+            (*reply.add_tokens() = token).clear_secret();
+    } else if (!request.revoke_token().empty()) {
+        reply.set_has_changed(store_.revoke_token(request.revoke_token()));
+        if (reply.has_changed()) ASSENT_NOTICE("revoked the token {}", request.revoke_token());
+    } else {
         fill_status(reply.mutable_status());
+    }
     return reply;
 }
 
-pb::ArbiterControlReply ControlServer::add_cluster(const std::string& line) {
-    const auto key = parse_key_line(line);
-    if (!key) return make_error_reply(EX_DATAERR, key.error());
-    const auto cluster = store_.add(*key);
-    if (!cluster) return make_error_reply(EXIT_FAILURE, cluster.error());
-    ASSENT_NOTICE("added the cluster with key {}", key->identity);
+pb::ArbiterControlReply ControlServer::add_token(const pb::ArbiterToken& token) {
+    const Result<bool> is_new = store_.add_token(token);
+    if (!is_new) return make_error_reply(EXIT_FAILURE, is_new.error());
+    if (*is_new) ASSENT_NOTICE("added the token {}", token.identity());
     pb::ArbiterControlReply reply;
-    fill_status(**cluster, reply.mutable_cluster());
+    reply.set_has_changed(*is_new);
+    const pb::ArbiterToken* stored = store_.find_token(token.identity());
+    (*reply.add_tokens() = stored ? *stored : token).clear_secret();
     return reply;
 }
 
 pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identity, bool is_forced) {
     const auto& clusters = store_.clusters();
     const auto first = clusters.lower_bound(identity);
-    if (first == clusters.end() || !first->first.starts_with(identity))
-        return make_error_reply(EXIT_FAILURE,
-                                fmt::format("no cluster has a key that starts with {}; run "
-                                            "'assent-arbiterctl status' to list the keys",
-                                            identity));
+    if (first == clusters.end() || !first->first.starts_with(identity)) return {};
     const auto second = std::next(first);
     if (identity.size() < kMinPrefixDigits ||
         (second != clusters.end() && second->first.starts_with(identity)))
@@ -171,6 +157,7 @@ pb::ArbiterControlReply ControlServer::remove_cluster(const std::string& identit
             "nothing was changed, because the cluster's nodes are connected and may need this "
             "arbiter. Run 'assentctl arbiter remove' on one of them first, or add --force");
     pb::ArbiterControlReply reply;
+    reply.set_has_changed(true);
     fill_status(first->second, reply.mutable_cluster());
     ASSENT_NOTICE("removed the cluster with key {}", first->first);
     server_.disconnect_cluster(first->second);

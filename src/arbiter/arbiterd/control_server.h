@@ -1,4 +1,4 @@
-// Serves the requests of assent-arbiterctl on a Unix socket: add a cluster, remove a cluster, and
+// Serves the requests of assent-arbiterctl on a Unix socket: manage tokens, remove a cluster, and
 // report the status (proto/arbiterd.proto).
 #pragma once
 
@@ -10,11 +10,7 @@
 
 namespace assent::arbiter {
 
-// Parses the line that `assentctl arbiter key` prints. An error message never contains the secret.
-Result<net::TlsKey> parse_key_line(const std::string& line);
-
-// Replies to an add or remove request only after the change is durable. Use it only on the loop's
-// thread.
+// Replies to a request only after its change is durable. Use it only on the loop's thread.
 class ControlServer {
   public:
     // A public socket is open to all local users, and answers every request with the sites.
@@ -43,7 +39,7 @@ class ControlServer {
     void accept(Fd socket);
     void handle_frame(Id id, std::string_view frame);
     pb::ArbiterControlReply execute_request(const pb::ArbiterControl& request);
-    pb::ArbiterControlReply add_cluster(const std::string& line);
+    pb::ArbiterControlReply add_token(const pb::ArbiterToken& token);
     pb::ArbiterControlReply remove_cluster(const std::string& identity, bool is_forced);
     void fill_status(const ClusterRecord& cluster, pb::ArbiterClusterStatus* to) const;
     void fill_status(pb::ArbiterStatus* to) const;

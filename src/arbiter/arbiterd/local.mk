@@ -7,7 +7,6 @@ arbiter_sources = \
 	src/arbiter/arbiterd/server.cc src/arbiter/arbiterd/server.h \
 	src/arbiter/arbiterd/record_store.cc src/arbiter/arbiterd/record_store.h \
 	src/arbiter/arbiterd/site.cc src/arbiter/arbiterd/site.h \
-	src/arbiter/arbiterd/tokens.cc src/arbiter/arbiterd/tokens.h \
 	src/arbiter/arbiterd/writer.cc src/arbiter/arbiterd/writer.h
 nodist_src_arbiter_arbiterd_libassent_arbiter_a_SOURCES = \
 	src/arbiter/arbiterd/libassent_arbiter_a.parts.cc

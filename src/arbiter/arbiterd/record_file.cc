@@ -29,7 +29,7 @@ constexpr uint64_t kMaxScrubBytes = 512u << 10;
 constexpr const char* kAdvice =
     " Nothing was changed. What to do: check the disk and the system log. If the file cannot be "
     "repaired, move the state directory aside and restart the arbiter. Then add each cluster "
-    "again, using the output of 'assentctl arbiter key' from that cluster. The clusters will treat "
+    "again, by running 'assentctl arbiter add' on one of its nodes. The clusters will treat "
     "this as a new arbiter. Do not restore the file from a backup, because an arbiter that has "
     "lost some records could contradict its earlier votes.";
 

@@ -39,6 +39,12 @@ void append_to_batch(const ClusterRecord& cluster, ClusterId id, const GroupReco
     batch.AppendToString(&to);
 }
 
+void append_to_batch(const std::vector<pb::ArbiterToken>& tokens, std::string& to) {
+    pb::ArbiterBatch batch;
+    batch.mutable_tokens()->mutable_tokens()->Add(tokens.begin(), tokens.end());
+    batch.AppendToString(&to);
+}
+
 }  // namespace
 
 RecordStore::RecordStore(ledger::Env& env, const std::string& dir, const StoreLimits& limits,
@@ -100,6 +106,8 @@ void RecordStore::load(std::string_view bytes, std::map<uint64_t, std::string>& 
     }
     for (const uint64_t id : batch.removed())
         if (ClusterRecord* cluster = cluster_of(id)) clusters_.erase(cluster->key.identity);
+    if (batch.has_tokens()) tokens_.clear();
+    for (const pb::ArbiterToken& token : batch.tokens().tokens()) tokens_[token.identity()] = token;
     // The batch passed its checksum, so invalid contents are not caused by disk corruption.
     if (!is_valid)
         throw Failure(
@@ -136,6 +144,51 @@ void RecordStore::remove(ClusterRecord& cluster) {
     removed_clusters_.push_back(cluster.id);
     group_count_ -= cluster.groups.size();
     clusters_.erase(clusters_.find(cluster.key.identity));
+}
+
+std::vector<pb::ArbiterToken> RecordStore::list_tokens() const {
+    std::vector<pb::ArbiterToken> valid;
+    for (const auto& [identity, token] : tokens_)
+        if (find_token(identity)) valid.push_back(token);
+    return valid;
+}
+
+const pb::ArbiterToken* RecordStore::find_token(const std::string& identity) const {
+    const auto found = tokens_.find(identity);
+    if (found == tokens_.end() || found->second.expires_ms() <= wall_now_ms()) return nullptr;
+    return &found->second;
+}
+
+Result<bool> RecordStore::add_token(const pb::ArbiterToken& token) {
+    if (find_token(token.identity())) return false;
+    std::erase_if(tokens_, [this](const auto& entry) { return !find_token(entry.first); });
+    if (tokens_.size() >= limits_.tokens)
+        return Error{
+            fmt::format("this arbiter has reached its limit of {} tokens. Revoke some, or "
+                        "use one token for several clusters with --uses",
+                        limits_.tokens)};
+    tokens_[token.identity()] = token;
+    are_tokens_changed_ = true;
+    return true;
+}
+
+bool RecordStore::revoke_token(const std::string& identity) {
+    const bool was_valid = find_token(identity);
+    are_tokens_changed_ |= tokens_.erase(identity) > 0;
+    return was_valid;
+}
+
+Result<void> RecordStore::add_with_token(const net::TlsKey& key, const std::string& token) {
+    const pb::ArbiterToken* found = find_token(token);
+    const uint32_t uses = found ? found->remaining_uses() : 0;
+    const bool is_new = !find(key.identity);
+    if (is_new && !uses)
+        return Error{"other clusters have already used the token. Create a new one"};
+    if (const auto cluster = add(key); !cluster) return Error{cluster.error()};
+    if (!is_new) return {};
+    tokens_.at(token).set_remaining_uses(uses - 1);
+    are_tokens_changed_ = true;
+    return {};
 }
 
 RecordStore::RequestResult RecordStore::handle_request(ClusterRecord& cluster,
@@ -220,6 +273,7 @@ std::string RecordStore::encode_changes() const {
     pb::ArbiterBatch removals;
     for (const ArbiterId& id : removed_clusters_) removals.add_removed(id.value);
     removals.AppendToString(&batch);
+    if (are_tokens_changed_) append_to_batch(list_tokens(), batch);
     return batch;
 }
 
@@ -229,6 +283,7 @@ std::string RecordStore::encode_full_state() const {
         append_to_batch(cluster, batch);
         for (const auto& [id, group] : cluster.groups) append_to_batch(cluster, id, group, batch);
     }
+    append_to_batch(list_tokens(), batch);
     return batch;
 }
 
@@ -239,6 +294,7 @@ void RecordStore::flush() {
     if (is_full_state) batch = encode_full_state();
     changed_clusters_.clear();
     removed_clusters_.clear();
+    are_tokens_changed_ = false;
     ++next_batch_;
     writer_->write(std::move(batch), is_full_state);
 }

@@ -1,6 +1,6 @@
-// The arbiter's durable state: its clusters and the records of their groups (rule R13). Changes
-// take effect in memory immediately and are written to disk in numbered batches. The caller must
-// not reveal a change until durable_batch() has reached the batch that contains it.
+// The arbiter's durable state: its tokens, its clusters and the records of their groups (rule R13).
+// Changes take effect in memory immediately and are written to disk in numbered batches. The caller
+// must not reveal a change until durable_batch() has reached the batch that contains it.
 //
 // A cluster is identified by its key. It can access only the records stored under that key,
 // regardless of the cluster_id that it sends. Adding a key generates a new arbiter ID for that
@@ -27,6 +27,7 @@ struct StoreLimits {
     size_t max_groups_per_cluster = 1'024;
     size_t groups = 50'000;
     DiskTestTimes disk_test{};
+    size_t tokens = 1'024;
 };
 
 // Not thread-safe; use it only on the loop's thread.
@@ -53,6 +54,18 @@ class RecordStore {
     // cluster limit is reached. Adding the same key again changes nothing.
     Result<ClusterRecord*> add(const net::TlsKey& key);
     void remove(ClusterRecord& cluster);
+
+    // Returns the tokens that have not expired.
+    std::vector<pb::ArbiterToken> list_tokens() const;
+    // Returns null if the token is unknown or has expired. Any change invalidates the pointer.
+    const pb::ArbiterToken* find_token(const std::string& identity) const;
+    // Returns false and changes nothing if a valid token has that identity, so that a repetition
+    // extends neither its life nor its uses. Returns an error if the token limit is reached.
+    Result<bool> add_token(const pb::ArbiterToken& token);
+    // Returns whether the token was valid.
+    bool revoke_token(const std::string& identity);
+    // Like add(), but a new cluster consumes one use of `token`, in the same batch.
+    Result<void> add_with_token(const net::TlsKey& key, const std::string& token);
 
     RequestResult handle_request(ClusterRecord& cluster, const wire::ArbiterRequestFrame& request);
     // Takes the confirmed entries from a node's report (rule R24). They reach the disk with the
@@ -87,7 +100,9 @@ class RecordStore {
     };
 
     void load(std::string_view batch, std::map<uint64_t, std::string>& identities);
-    bool has_changes() const { return !changed_clusters_.empty() || !removed_clusters_.empty(); }
+    bool has_changes() const {
+        return !changed_clusters_.empty() || !removed_clusters_.empty() || are_tokens_changed_;
+    }
     std::string encode_changes() const;
     std::string encode_full_state() const;
 
@@ -96,6 +111,9 @@ class RecordStore {
     std::unique_ptr<ledger::Env::Lock> lock_;
     std::map<std::string, ClusterRecord, std::less<>> clusters_;
     size_t group_count_ = 0;
+    // The tokens by identity, including some that have expired.
+    std::map<std::string, pb::ArbiterToken> tokens_;
+    bool are_tokens_changed_ = false;
     // The clusters that have changed since the last flush.
     std::map<const ClusterRecord*, Changes> changed_clusters_;
     // The groups whose confirmed entry has changed since the last save_confirmed_entries().

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 
-#include "arbiter/arbiterd/control_server.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/version.h"
@@ -31,6 +30,21 @@ constexpr size_t kMaxQueuedBytes = 256u << 10;
 constexpr size_t kReadBudgetBytes = 1u << 10;
 // The maximum number of addresses that are reported for refused clones of one cluster.
 constexpr size_t kMaxReportedClones = 8;
+constexpr size_t kIdentityDigits = 32;
+constexpr size_t kKeyBytes = 32;
+
+// Parses a cluster's key. An error message never contains the secret.
+Result<net::TlsKey> parse_key_line(const std::string& line) {
+    const auto keys = net::parse_keys(line);
+    if (!keys) return Error{keys.error()};
+    const net::TlsKey key = keys->empty() ? net::TlsKey() : keys->front();
+    const bool is_valid_identity =
+        key.identity.size() == kIdentityDigits &&
+        key.identity.find_first_not_of("0123456789abcdef") == std::string::npos;
+    if (keys->size() != 1 || !is_valid_identity || key.secret.size() != kKeyBytes)
+        return Error{"invalid key: add the cluster with 'assentctl arbiter add'"};
+    return key;
+}
 
 std::string ip_of(const std::string& address) { return address.substr(0, address.rfind(':')); }
 
@@ -122,7 +136,7 @@ void Server::accept(Fd socket, const net::Address& from) {
             update_accept_throttling();
             return cluster->key.secret;
         }
-        if (auto secret = tokens_.find_secret(identity, raw_now_us())) return secret;
+        if (const pb::ArbiterToken* token = store_.find_token(identity)) return token->secret();
         log_refused(from.with_port(0).text(),
                     "unknown key; add the cluster with 'assentctl arbiter add' and a new token");
         return std::nullopt;
@@ -209,7 +223,7 @@ void Server::handle_frame(Id id, std::string_view frame) {
     Connection& connection = *found->second;
     if (challengers_.contains(id))
         return close_connection(id, "the node sent a request before it was admitted");
-    if (!connection.cluster && tokens_.find_secret(connection.stream->identity(), raw_now_us()))
+    if (!connection.cluster && store_.find_token(connection.stream->identity()))
         return handle_cluster_key(id, connection, frame);
     if (connection.cluster)
         handle_request(id, connection, frame);
@@ -223,9 +237,8 @@ void Server::handle_cluster_key(Id id, Connection& connection, std::string_view 
     if (connection.pending_requests++) return close_connection(id, "the peer sent a second key");
     const Result<net::TlsKey> key = parse_key_line(std::string(frame));
     if (!key) return send_response(id, key.error());
-    if (!tokens_.redeem(connection.stream->identity(), *key))
-        return send_response(id, "another cluster has already used the token. Create a new one");
-    if (const auto cluster = store_.add(*key); !cluster) return send_response(id, cluster.error());
+    if (const auto added = store_.add_with_token(*key, connection.stream->identity()); !added)
+        return send_response(id, added.error());
     ASSENT_NOTICE("added the cluster with key {} from {}", key->identity,
                   connection.remote_address);
     if (store_.latest_batch() <= store_.durable_batch()) return send_response(id, "ok");

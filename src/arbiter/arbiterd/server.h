@@ -13,7 +13,6 @@
 #include <vector>
 
 #include "arbiter/arbiterd/record_store.h"
-#include "arbiter/arbiterd/tokens.h"
 #include "common/base/loop.h"
 #include "common/net/listener.h"
 #include "common/net/stream.h"
@@ -70,7 +69,6 @@ class Server {
     Server& operator=(const Server&) = delete;
 
     uint16_t port() const { return listener_->port(); }
-    Tokens& tokens() { return tokens_; }
     // Returns the nodes of the cluster that are currently connected.
     std::vector<Node> nodes(const ClusterRecord& cluster) const;
     // Returns the IP addresses of recently refused clones of the cluster.
@@ -123,7 +121,6 @@ class Server {
     Loop& loop_;
     RecordStore& store_;
     const ServerLimits limits_;
-    Tokens tokens_;
     Id last_connection_id_ = 0;
     std::unordered_map<Id, std::unique_ptr<Connection>> connections_;
     // The connections that have not presented a known key.

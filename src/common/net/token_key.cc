@@ -3,7 +3,12 @@
 #include <fmt/format.h>
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
+#include <sys/stat.h>
 
+#include <set>
+
+#include "common/base/exit_code.h"
+#include "common/base/files.h"
 #include "common/base/hex.h"
 
 namespace assent::net {
@@ -11,6 +16,10 @@ namespace {
 
 constexpr size_t kTokenIdentityBytes = 4;
 constexpr size_t kTokenSecretBytes = 16;
+constexpr size_t kMinChosenBytes = 32;
+// 32 random bytes have about 30 different values, and fewer than this practically never.
+constexpr size_t kMinChosenValues = 16;
+constexpr size_t kMaxChosenFileBytes = 1024;
 
 }  // namespace
 
@@ -24,6 +33,31 @@ std::string generate_secret(size_t size) {
 TlsKey generate_token_key(std::string_view purpose) {
     return {fmt::format("{}-{}", purpose, encode_hex(generate_secret(kTokenIdentityBytes))),
             generate_secret(kTokenSecretBytes)};
+}
+
+// The strength matters because anyone who records a handshake can test guesses offline.
+TlsKey read_token_key(std::string_view purpose, const std::string& path) {
+    const auto reject = [](const std::string& message) {
+        return Failure(message, int(ExitCode::bad_data));
+    };
+    const auto text = read_file(path, kMaxChosenFileBytes);
+    if (!text) throw reject(text.error());
+    if (!*text) throw reject(fmt::format("the secret file {} does not exist", path));
+    if (struct stat status{}; ::stat(path.c_str(), &status) != 0 || (status.st_mode & S_IROTH))
+        throw reject(fmt::format("the secret file {0} is world-readable. Run: chmod o= {0}", path));
+    const std::string digits = (*text)->substr(0, (*text)->find_last_not_of(" \r\n") + 1);
+    const std::string secret = decode_hex(digits).value_or("");
+    if (secret.size() < kMinChosenBytes ||
+        std::set(secret.begin(), secret.end()).size() < kMinChosenValues)
+        throw reject(
+            fmt::format("the secret in {} is too weak: expected at least {} random "
+                        "hexadecimal digits. Create it with 'openssl rand -hex {}'",
+                        path, 2 * kMinChosenBytes, kMinChosenBytes));
+    const auto derive = [&](const char* part) {
+        return digest_secret(fmt::format("assent {} {} {}", purpose, part, encode_hex(secret)));
+    };
+    const std::string identity = encode_hex(derive("identity").substr(0, kTokenIdentityBytes));
+    return {fmt::format("{}-{}", purpose, identity), derive("secret")};
 }
 
 std::string digest_secret(std::string_view secret) {

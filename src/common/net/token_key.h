@@ -1,4 +1,4 @@
-// Generates the pre-shared keys of single-use tokens. The functions are thread-safe, and throw
+// Generates or reads the pre-shared keys of tokens. The functions are thread-safe, and throw
 // Failure if random numbers are unavailable.
 #pragma once
 
@@ -9,11 +9,19 @@
 
 namespace assent::net {
 
+// The default and the maximum time until a token expires.
+inline constexpr double kTokenLifetimeS = 3600, kMaxTokenLifetimeS = 365 * 86400;
+
 // Returns `size` random bytes that are suitable as a long-term key.
 std::string generate_secret(size_t size);
 
 // Returns a new key whose identity consists of `purpose`, a hyphen and random digits.
 TlsKey generate_token_key(std::string_view purpose);
+
+// Returns a key of the same form that depends only on `purpose` and on the secret in the file
+// `path`. Blocks. Throws Failure if the file is unreadable or world-readable, or if the secret is
+// too weak. No message contains the secret.
+TlsKey read_token_key(std::string_view purpose, const std::string& path);
 
 // Returns the SHA-256 digest of a secret, which suffices to verify it.
 std::string digest_secret(std::string_view secret);

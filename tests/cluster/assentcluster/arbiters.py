@@ -49,15 +49,21 @@ class Arbiter:
         """Runs assent-arbiterctl on this host and returns the completed process."""
         return self.namespaces.run([self.build.program("assent-arbiterctl"), *arguments], **options)
 
-    def add(self, key):
-        """
-        Adds a cluster key as printed by `assentctl arbiter key`. Retries until the daemon is up.
-        """
+    def wait_running(self):
         wait_for(
-            lambda: self.ctl("add", "-", input=key, check=False).returncode == 0,
+            lambda: self.ctl("status", check=False).returncode == 0,
             30,
-            f"arbiter {self.node} to accept the key",
+            f"arbiter {self.node} to start",
         )
+
+    def create_token(self):
+        self.wait_running()
+        return self.ctl("token").stdout.strip()
+
+    def enroll(self, host):
+        """Gives this arbiter the key of the cluster of `host`, whose settings already list it."""
+        result = host.ctl("arbiter", "add", self.address, self.create_token(), timeout=30)
+        assert result.rc == 0, str(result)
 
     def status(self):
         return json.loads(self.ctl("status", "-o", "json").stdout)
@@ -74,7 +80,6 @@ class Arbiters:
 
     def __init__(self, cluster, count=3):
         self.cluster = cluster
-        self.key = None
         self.all = []
         for number in range(FIRST, FIRST + count):
             self.all.append(
@@ -106,13 +111,13 @@ class Arbiters:
         return "\n".join(lines + ([f"arbiter_votes: {votes}"] if votes else []))
 
     def start(self, master):
-        """Starts all arbiters and gives them the cluster key, which is read from `master`."""
-        result = master.ctl("arbiter", "key", as_json=False)
-        assert result.rc == 0, str(result)
-        self.key = result.out
+        """Starts all arbiters, and gives the cluster's key to those in the master's assent.conf."""
         for arbiter in self.all:
             arbiter.daemon.start()
-            arbiter.add(self.key)
+            if arbiter.address in master.read_assent_conf():
+                arbiter.enroll(master)
+            else:
+                arbiter.wait_running()
 
     def wait_agreed(self, deadline=60, nodes=None, max_lagging=0):
         """Waits until `nodes` (default: all) form the in-sync set and the arbiters have recorded
@@ -142,6 +147,6 @@ class Arbiters:
         arbiter.daemon.kill()
         shutil.rmtree(arbiter.state_directory)
         arbiter.daemon.start()
-        arbiter.add(self.key)
+        arbiter.enroll(self.cluster.wait_master())
         wait_for(lambda: ledger_ids() != before, 20, "the master to report the ID of the new disk")
         self.wait_agreed()

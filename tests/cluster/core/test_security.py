@@ -1,9 +1,11 @@
 """Tests authentication, permissions, encryption and the protection of secrets."""
 
+import json
 import os
 import resource
 import signal
 import socket
+import tarfile
 import time
 
 import pytest
@@ -360,7 +362,9 @@ def test_secrets_appear_in_no_output():
         assert (
             sum(b"web at " in text for text in outputs) >= 1
         ), "the client's identity was not logged"
-        for secret in (web, typo, arbiters.key.strip().split(":")[-1]):
+        with tarfile.open(master.back_up()) as backup:
+            arbiter_key = json.load(backup.extractfile("manifest.json"))["arbiter_key"]
+        for secret in (web, typo, arbiter_key.split(":")[-1]):
             half = bytes.fromhex(secret)[:16]
             assert len(half) == 16
             for text in outputs:

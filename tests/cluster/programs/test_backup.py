@@ -30,7 +30,7 @@ def start_pair():
         cluster, 1
     ) as arbiters:
         Operator(cluster).systemctl(arbiters[0], "start", "assent-arbiterd")
-        arbiters[0].add(cluster.start().ctl("arbiter", "key", as_json=False).out)
+        arbiters[0].enroll(cluster.start())
         wait_redundant(cluster)
         assert cluster[1].put("k", "saved").rc == 0
         backup = cluster[1].back_up()

@@ -405,7 +405,7 @@ def test_fleet_follows_a_real_site():
         with Exporter(arbiter, before=AS_NOBODY):
             assert "no sites yet" in fetch(arbiter, "/")[1]
             assert "assent_up" not in metrics(arbiter) and fetch(arbiter, "/health")[0] == 200
-            arbiter.add(cluster.start().ctl("arbiter", "key", as_json=False).out)
+            arbiter.enroll(cluster.start())
             wait_for_sites(arbiter, ["unknown"], "agent-stopped")
             for host in cluster:
                 host.start_monitor()

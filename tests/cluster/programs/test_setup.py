@@ -1,16 +1,19 @@
 """Tests the commands `cluster`, `group` and `arbiter` of assentctl, and the agents."""
 
 import glob
+import json
 import os
 import pathlib
+import secrets
 import select
 import socket
+import time
 
 import pytest
 
 from assentcluster import jobs, wait_for
 from assentcluster.corosync_conf import format_timers
-from assentcluster.installer import fresh_hosts, lose_host, set_up_pair, wait_no_findings
+from assentcluster.installer import fresh_hosts, lose_host, power_off, set_up_pair, wait_no_findings
 from assentcluster.process import Process
 
 pytestmark = pytest.mark.time_limit(300)
@@ -239,6 +242,97 @@ def test_tokens_expire_and_admit_only_one_user():
         operator.ctl(other, "cluster create")
         assert "already used" in operator.ctl(other, f"arbiter add {arbiter.address} TOKEN", 1)
         assert len(arbiter.status()["clusters"]) == 1
+
+
+def change(operator, host, arguments):
+    """Runs a command that must succeed, and returns whether it has changed anything."""
+    output = operator.ctl(host, f"-o json {arguments} 2>/dev/null")
+    return json.loads(output)["changed"]
+
+
+def write_secret(text, *hosts):
+    for host in hosts:
+        host.namespaces.run(["sh", "-c", "umask 077; cat >/run/secret"], input=text + "\n")
+
+
+@pytest.mark.ci
+def test_pair_is_set_up_with_chosen_secrets_and_a_repetition_changes_nothing():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, other):
+        write_secret(secrets.token_hex(32), arbiter, alpha, beta, other)
+        file = "--secret-file /run/secret"
+        offer = ("-o", "json", "token", *file.split())
+        assert [json.loads(arbiter.ctl(*offer).stdout)["changed"] for _ in "12"] == [True, False]
+        operator.systemctl(arbiter, "restart", "assent-arbiterd")
+        join, add = f"cluster join --from {alpha.address}", f"arbiter add {arbiter.address}"
+
+        def change_once(host, command):
+            assert [change(operator, host, command) for _ in "12"] == [True, False], command
+
+        change_once(alpha, "cluster create")
+        change_once(alpha, f"cluster token {file}")
+        assert "no-token" in operator.ctl(beta, join, 77)
+        change_once(beta, f"{join} {file}")
+        assert "already used" in operator.ctl(other, f"{join} {file}", 1)
+        assert "no-token" in operator.ctl(alpha, add, 77)
+        change_once(alpha, f"{add} {file}")
+        change_once(beta, "group add jobs")
+        assert not change(operator, alpha, "repair bootstrap")
+        [token] = alpha.ctl("cluster", "token", "--list").json["tokens"]
+        change_once(alpha, f"cluster token --revoke {token['id']}")
+
+        stale = f"stale-1:{'0' * 32}"
+        for command in (join, "cluster join", f"cluster join {stale}@{alpha.address}", add):
+            assert not change(operator, beta, command), command
+        assert not change(operator, beta, f"{add} {stale}")
+        assert not change(operator, beta, f"{add} --secret-file /missing")
+        power_off(alpha)
+        assert not change(operator, beta, join)
+
+
+def test_chosen_secret_must_be_strong_and_private_and_expires_or_is_revoked():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        operator.ctl(alpha, "cluster create")
+        file = "--secret-file /run/secret"
+        for weak in ("", "password", secrets.token_hex(31), "0123456789abcdef" * 4):
+            write_secret(weak, arbiter, alpha)
+            assert "too weak" in operator.ctl(alpha, f"cluster token {file}", 65)
+            assert arbiter.ctl("token", *file.split(), check=False).returncode == 65
+        write_secret(secrets.token_hex(32), arbiter, alpha, beta)
+        alpha.run("chmod", "o+r", "/run/secret")
+        assert "world-readable" in operator.ctl(alpha, f"cluster token {file}", 65)
+        alpha.run("chmod", "o=", "/run/secret")
+
+        def expect_rejection():
+            operator.ctl(beta, f"cluster join --from {alpha.address} {file}", 77)
+            operator.ctl(alpha, f"arbiter add {arbiter.address} {file}", 77)
+
+        def offer(*options):
+            at_arbiter = arbiter.ctl("-o", "json", "token", *options).stdout
+            return alpha.ctl("cluster", "token", *options).json, json.loads(at_arbiter)
+
+        offer(*file.split(), "--ttl", "0.001")
+        expect_rejection()
+        tokens = offer(*file.split())
+        assert all(3000 < token["expires_ms"] / 1000 - time.time() <= 3600 for token in tokens)
+        repeated = offer(*file.split(), "--ttl", "7200")
+        assert repeated == tuple({**token, "changed": False} for token in tokens)
+        operator.ctl(alpha, f"cluster token --revoke {tokens[0]['id']}")
+        arbiter.ctl("token", "--revoke", tokens[1]["id"])
+        expect_rejection()
+
+
+def test_enrolled_site_does_not_send_its_key_to_another_holder_of_the_secret():
+    """A host with the arbiter's address and the secret cannot be told from a reset arbiter."""
+    with fresh_hosts(1) as (operator, arbiter, alpha):
+        write_secret(secrets.token_hex(32), arbiter, alpha)
+        operator.ctl(alpha, "cluster create")
+        arbiter.ctl("token", "--secret-file", "/run/secret", "--uses", "2")
+        add = f"arbiter add {arbiter.address} --secret-file /run/secret --yes"
+        assert change(operator, alpha, add)
+        arbiter.ctl("remove", "--force", arbiter.status()["clusters"][0]["key"])
+        assert "arbiter-lacks-key" in operator.ctl(alpha, add, 107)
+        assert not arbiter.status()["clusters"]
+        assert change(operator, alpha, f"{add} --force=arbiter-lacks-key")
 
 
 def test_use_of_a_token_never_extends_its_life():

@@ -114,7 +114,8 @@ def start_pair():
         nodes = (first, second)
         list(pool.map(Node.start_daemons, nodes))
         arbiters[0].daemon.start()
-        arbiters[0].add(wait_for(lambda: first.ctl("arbiter key"), DEADLINE_S, "the key", 2))
+        add = f"arbiter add {arbiters[0].address} {arbiters[0].create_token()}"
+        wait_for(lambda: first.ctl(add), DEADLINE_S, "the arbiter to receive the key", 2)
         for node in nodes:
             node.start_pacemaker()
         wait_redundant(*nodes)

@@ -23,7 +23,13 @@ struct ChangeCommand : ClusterCommand {
     }
 };
 
-// Parses `argument`, or one line of standard input if it is "-". Throws Failure.
-admin::Token read_token(const std::string& argument, const admin::Session& session);
+// The optional argument TOKEN, and its alternative --secret-file.
+struct TokenArgument {
+    std::string text, secret_file;
+
+    void declare(Arguments& arguments, const char* help);
+    // Parses TOKEN, or one line of standard input if it is "-". Throws Failure.
+    admin::Token read(const admin::Session& session) const;
+};
 
 }  // namespace assent::ctl

@@ -9,6 +9,7 @@
 #include "admin/plans/recovery.h"
 #include "admin/plans/rekey.h"
 #include "common/base/clock.h"
+#include "common/net/token_key.h"
 #include "common/settings/document.h"
 
 namespace assent::ctl {
@@ -43,68 +44,101 @@ struct CreateCluster : ChangeCommand {
 };
 
 struct IssueToken : ClusterCommand {
-    double ttl_s = 3600;
-    bool should_list = false;
-    std::string revoked;
+    double ttl_s = net::kTokenLifetimeS;
+    bool should_list = false, has_file = false, should_revoke = false;
+    std::string secret_file, revoked;
 
     void declare(Arguments& arguments) override {
         arguments.add_seconds("--ttl SECONDS", ttl_s, "the time until the token expires", 0.001,
-                              86400);
-        arguments.add_flag("--list", should_list,
-                           "list this node's valid tokens without their secrets");
+                              net::kMaxTokenLifetimeS);
+        arguments
+            .add_text("--secret-file FILE", secret_file,
+                      "accept the secret in FILE instead of printing a token")
+            .record(has_file);
+        arguments
+            .add_flag("--list", should_list, "list this node's valid tokens without their secrets")
+            .excludes("--secret-file");
         arguments
             .add_text("--revoke TOKEN", revoked,
                       "revoke a token; the part before the colon suffices")
-            .excludes("--list");
+            .record(should_revoke)
+            .excludes("--list")
+            .excludes("--secret-file");
     }
     Output run(Context& context) override {
-        if (!should_list && revoked.empty()) {
-            const std::string token = admin::issue_token(context.session, admin::Seconds(ttl_s));
-            Output output{token + "\n", {{"token", token}}};
-            if (::isatty(STDOUT_FILENO))
-                output.notes = fmt::format(
-                    "Within {:g} seconds, run 'assentctl cluster join TOKEN' on "
-                    "one new node with this secret token.\n",
-                    ttl_s);
-            return output;
-        }
+        if (!should_list && !should_revoke) return issue(context.session);
         const Fd lock = admin::lock_installation(context.session);
-        const pb::AgentState state = admin::update_agent_state([this](pb::AgentState& next) {
-            auto& tokens = *next.mutable_tokens();
-            const auto found = std::ranges::find(tokens, revoked.substr(0, revoked.find(':')),
-                                                 &pb::IssuedToken::identity);
-            if (found != tokens.end())
-                tokens.erase(found);
-            else if (!should_list)
-                admin::fail("this node has not issued that token", ExitCode::no_such_key);
-        });
+        if (should_revoke) return revoke();
         Output output{"", {{"tokens", Json::array()}}};
+        const pb::AgentState state = admin::read_agent_state();
         for (const pb::IssuedToken& token : state.tokens()) {
-            const int64_t seconds = (token.expires_ms() - wall_now_ms()) / 1000;
-            if (seconds < 0) continue;
-            output.text += fmt::format("{}: {}, expires in {} s\n", token.identity(),
-                                       token.used_by().empty() ? "unused" : "used", seconds);
-            output.json["tokens"].push_back({{"id", token.identity()},
-                                             {"used", !token.used_by().empty()},
-                                             {"expires_ms", token.expires_ms()}});
+            if (token.expires_ms() <= wall_now_ms()) continue;
+            const Output line = describe(token);
+            output.text += line.text;
+            output.json["tokens"].push_back(line.json);
         }
         return output;
+    }
+
+    static Output describe(const pb::IssuedToken& token) {
+        const bool is_used = !token.used_by().empty();
+        return {fmt::format("{}: {}, expires in {} s\n", token.identity(),
+                            is_used ? "used" : "unused",
+                            (token.expires_ms() - wall_now_ms()) / 1000),
+                {{"id", token.identity()}, {"used", is_used}, {"expires_ms", token.expires_ms()}}};
+    }
+    Output issue(const admin::Session& session) const {
+        const net::TlsKey key =
+            has_file ? net::read_token_key("join", secret_file) : net::generate_token_key("join");
+        const auto [token, is_new] = issue_token(session, key, admin::Seconds(ttl_s));
+        Output output = describe(token);
+        output.json["changed"] = is_new;
+        if (has_file) return output;
+        output.text = net::format_key_line(key) + "@" + admin::find_issuer_address();
+        output.json["token"] = output.text;
+        output.text += "\n";
+        if (::isatty(STDOUT_FILENO))
+            output.notes = fmt::format(
+                "Within {:g} seconds, run 'assentctl cluster join TOKEN' on "
+                "one new node with this secret token.\n",
+                ttl_s);
+        return output;
+    }
+    Output revoke() const {
+        bool is_known = false;
+        admin::update_agent_state([&](pb::AgentState& state) {
+            auto& tokens = *state.mutable_tokens();
+            const auto found = std::ranges::find(tokens, revoked.substr(0, revoked.find(':')),
+                                                 &pb::IssuedToken::identity);
+            if ((is_known = found != tokens.end())) tokens.erase(found);
+        });
+        return {is_known ? "Revoked the token.\n"
+                         : "Nothing was changed, because this node has no such token.\n",
+                {{"changed", is_known}}};
     }
 };
 
 struct JoinCluster : ChangeCommand {
     admin::JoinOptions options;
-    std::string token;
+    TokenArgument argument;
+    std::string issuer;
 
     void declare(Arguments& arguments) override {
-        arguments.add_text("TOKEN", token,
-                           "the output of 'assentctl cluster token', or \"-\" for standard input");
+        argument.declare(arguments,
+                         "the output of 'assentctl cluster token', or \"-\" for standard input");
+        arguments.add_text("--from HOST", issuer, "the node that accepts the secret")
+            .excludes("TOKEN");
         arguments.add_flag("--replace", options.replaces_node, "take the place of a lost node");
         add_node_options(arguments, options);
         arguments.add_consent(consent, admin::kJoinChecks);
     }
     admin::Outcome change(Context& context) override {
-        return join_cluster(context.session, consent, read_token(token, context.session), options);
+        admin::Token token = argument.read(context.session);
+        if (!issuer.empty())
+            token.host = issuer;
+        else if (!token.secret_file.empty())
+            admin::fail("--secret-file needs --from HOST", ExitCode::usage);
+        return join_cluster(context.session, consent, token, options);
     }
 };
 
@@ -191,10 +225,17 @@ struct RecoverCluster : ChangeCommand {
 
 }  // namespace
 
+void TokenArgument::declare(Arguments& arguments, const char* help) {
+    arguments.add_text("[TOKEN]", text, help);
+    arguments.add_text("--secret-file FILE", secret_file, "use a secret that was chosen in advance")
+        .excludes("TOKEN");
+}
+
 // Reads only one line, so that a token can be pasted into a terminal.
-admin::Token read_token(const std::string& argument, const admin::Session& session) {
+admin::Token TokenArgument::read(const admin::Session& session) const {
     constexpr size_t kMaxTokenBytes = 1024;
-    if (argument != "-") return admin::parse_token(argument);
+    if (text.empty()) return {.secret_file = secret_file};
+    if (text != "-") return admin::parse_token(text);
     if (::isatty(STDIN_FILENO)) std::fputs("Token: ", stderr);
     const TimePoint deadline = admin::deadline_after(step_timeout(session));
     std::string line;

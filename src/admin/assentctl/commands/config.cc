@@ -183,18 +183,21 @@ struct ListArbiters : ClusterCommand {
 };
 
 struct AddArbiter : ChangeCommand {
-    std::string address, token, replaced;
+    std::string address, replaced;
+    TokenArgument token;
 
     void declare(Arguments& arguments) override {
         arguments.add_text("HOST", address, "the arbiter's address, with an optional port");
-        arguments.add_text("TOKEN", token,
-                           "the output of 'assent-arbiterctl token', or \"-\" for standard input");
+        token.declare(arguments,
+                      "the output of 'assent-arbiterctl token', or \"-\" for standard input");
         arguments.add_text("--instead-of HOST", replaced, "stop using this arbiter");
-        arguments.add_consent(consent, admin::kSettingsChecks);
+        std::vector<admin::Check> checks = admin::kSettingsChecks;
+        checks.push_back(admin::kArbiterLacksKey);
+        arguments.add_consent(consent, checks);
     }
     admin::Outcome change(Context& context) override {
-        return change_arbiters(context.session, consent, address,
-                               read_token(token, context.session), replaced);
+        return change_arbiters(context.session, consent, address, token.read(context.session),
+                               replaced);
     }
 };
 
@@ -206,7 +209,7 @@ struct RemoveArbiter : ChangeCommand {
         arguments.add_consent(consent, admin::kSettingsChecks);
     }
     admin::Outcome change(Context& context) override {
-        return change_arbiters(context.session, consent, "", std::nullopt, address);
+        return change_arbiters(context.session, consent, "", {}, address);
     }
 };
 

@@ -1,4 +1,4 @@
-// Implements the commands that show a node's sessions, its ledger and the arbiter key.
+// Implements the commands that show a node's sessions and its ledger.
 #include <fmt/format.h>
 
 #include "admin/assentctl/output/output.h"
@@ -31,22 +31,9 @@ struct ShowLedger : Command {
     }
 };
 
-// Prints the secret key on a line of its own, so that it can be piped into assent-arbiterctl.
-struct ShowArbiterKey : Command {
-    bool accepts_any_group() const override { return true; }
-    Output run(Context& context) override {
-        pb::Request request;
-        request.mutable_arbiter_key();
-        const pb::Reply reply = context.send(std::move(request));
-        require_done(reply);
-        return {reply.result() + "\n", {{"key", reply.result()}}};
-    }
-};
-
 }  // namespace
 
 std::unique_ptr<Command> make_debug_sessions() { return std::make_unique<ListSessions>(); }
 std::unique_ptr<Command> make_ledger_status() { return std::make_unique<ShowLedger>(); }
-std::unique_ptr<Command> make_arbiter_key() { return std::make_unique<ShowArbiterKey>(); }
 
 }  // namespace assent::ctl

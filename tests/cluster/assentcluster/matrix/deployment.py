@@ -225,7 +225,7 @@ class Deployment:
 
     def install_arbiter_key(self):
         for arbiter in self.arbiters:
-            arbiter.add(self.find_master().ctl("arbiter", "key", as_json=False).out)
+            arbiter.enroll(self.find_master())
 
     def find_master(self):
         return self.cluster.wait_master(deadline=DEADLINE_S)

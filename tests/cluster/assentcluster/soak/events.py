@@ -57,17 +57,10 @@ def join(site, node, member, options=""):
 
 def add_arbiter(site, node):
     arbiter = site.arbiter.host
-    command = f"arbiter add --yes {arbiter.address} TOKEN"
-
-    def copy_token():
-        token = site.wait(lambda: arbiter.ctl("token", check=False).stdout, "the arbiter's token")
-        site.clipboard.copy_from(token)
-
-    copy_token()
-    site.administer(node, command, done_codes=[77])
-    # The first token has expired if the fault has restarted the arbiter.
-    copy_token()
-    site.complete(node, command)
+    site.clipboard.copy_from(
+        site.wait(lambda: arbiter.ctl("token", check=False).stdout, "the arbiter's token")
+    )
+    site.administer(node, f"arbiter add --yes {arbiter.address} TOKEN")
 
 
 # ---- Faults without commands
@@ -119,7 +112,6 @@ def inspect(site):
         "key list",
         "group list",
         "arbiter list",
-        "arbiter key >/dev/null",
         "repair bootstrap",
         "-g cpg member list",
         "-g machine machine log --limit 2 >/dev/null",

@@ -151,7 +151,9 @@ TEST_F(FailedCommand, InvalidArgumentsChangeNothing) {
 TEST_F(FailedCommand, ArbiterThatDoesNotCountIsRemovedAgain) {
     status::Status& group = cluster_.groups.front();
     const auto add_arbiter = [this] {
-        change_arbiters(session_, {.is_confirmed = true, .forced = {}}, "third", {}, "");
+        change_settings(session_, {.is_confirmed = true, .forced = {}}, [](Section& values) {
+            values["arbiters"] = values.contains("arbiters") ? "alias,third" : "third";
+        });
     };
     group.arbiters.emplace_back().address = "third";
     group.arbiters.back().is_reachable = true;

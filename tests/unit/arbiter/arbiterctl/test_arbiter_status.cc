@@ -109,7 +109,7 @@ TEST(ArbiterStatus, RendersJson) {
 TEST(ArbiterStatus, EmptyArbiterExplainsHowToAddCluster) {
     const std::string text = status_text({}, kNow);
     EXPECT_TRUE(contains(text, "no group is affected")) << text;
-    EXPECT_TRUE(contains(text, "assent-arbiterctl add -")) << text;
+    EXPECT_TRUE(contains(text, "assentctl arbiter add HOST TOKEN")) << text;
 }
 
 }  // namespace

@@ -13,6 +13,7 @@
 #include "arbiter/connection/arbiter_client.h"
 #include "arbiter_support.h"
 #include "common/base/clock.h"
+#include "tests/support/enrollment.h"
 #include "tests/support/memory_env.h"
 #include "tests/unit/common/net/net_support.h"
 
@@ -478,10 +479,17 @@ class ArbiterControlTest : public ArbiterServer {
         EXPECT_TRUE(reply.ParseFromString(bytes.substr(std::min<size_t>(4, bytes.size()))));
         return reply;
     }
-    pb::ArbiterControlReply add(const std::string& line) {
-        pb::ArbiterControl request;
-        request.set_add(line);
-        return call(request);
+    std::string send_with_token(const std::string& frame) {
+        auto reply = std::async(std::launch::async, test::send_with_token, port_, token_, frame);
+        EXPECT_TRUE(until(
+            [&] { return reply.wait_for(std::chrono::seconds(0)) == std::future_status::ready; }));
+        return reply.get();
+    }
+    void crash_and_restart() {
+        env_.crash(FaultEnv::Loss::everything);
+        control_.reset();
+        start();
+        control_ = std::make_unique<ControlServer>(loop_, *store_, *server_, directory_ + "/sock");
     }
     pb::ArbiterControlReply remove(const std::string& identity, bool is_forced = false) {
         pb::ArbiterControl request;
@@ -490,6 +498,7 @@ class ArbiterControlTest : public ArbiterServer {
         return call(request);
     }
 
+    const net::TlsKey token_ = net::generate_token_key("arbiter");
     std::string directory_ = "/tmp/assent-test-XXXXXX";
     std::unique_ptr<ControlServer> control_;
 };
@@ -499,14 +508,10 @@ TEST_F(ArbiterControlTest, AddsAndRemovesClusterWithoutRestart) {
     const net::TlsKey added{identity, std::string(32, '\x55')};
     Connection node(loop_, port_, added, 1);
     EXPECT_TRUE(until([&] { return node.failures > 0; }));
-    std::string secret;
-    for (int i = 0; i < 32; ++i) secret += "55";
-    EXPECT_EQ(add(identity + ":" + secret + "\n").code(), 0u);
+    call(test::make_token_request(token_, 1));
+    EXPECT_EQ(send_with_token(net::format_key_line(added)), "ok");
     EXPECT_TRUE(until([&] { return node.connection.is_up(); }));
-    env_.crash(FaultEnv::Loss::everything);
-    control_.reset();
-    start();
-    control_ = std::make_unique<ControlServer>(loop_, *store_, *server_, directory_ + "/sock");
+    crash_and_restart();
     EXPECT_TRUE(send_and_wait(node, vote(1, 4, kVoter1)).granted);
 
     pb::ArbiterControl status;
@@ -526,17 +531,45 @@ TEST_F(ArbiterControlTest, AddsAndRemovesClusterWithoutRestart) {
     EXPECT_EQ(store_->clusters().size(), 2u);
 }
 
+TEST_F(ArbiterControlTest, TokenItsUsesAndItsRevocationSurviveACrash) {
+    const auto enroll = [this](char name) {
+        return send_with_token(net::format_key_line(key(name)));
+    };
+    EXPECT_EQ(call(test::make_token_request(token_, 2)).tokens(0).secret(), "");
+    crash_and_restart();
+    for (const char name : {'c', 'c', 'd'}) EXPECT_EQ(enroll(name), "ok");
+    crash_and_restart();
+    EXPECT_NE(enroll('e'), "ok");
+    EXPECT_EQ(enroll('d'), "ok");
+    pb::ArbiterControl revocation;
+    revocation.set_revoke_token(token_.identity);
+    EXPECT_TRUE(call(revocation).has_changed());
+    crash_and_restart();
+    EXPECT_EQ(enroll('d'), "");
+    EXPECT_FALSE(call(revocation).has_changed());
+    EXPECT_EQ(store_->clusters().size(), 4u);
+}
+
+TEST_F(ArbiterControlTest, TokenGivesNoAccessToAnEnrolledCluster) {
+    call(test::make_token_request(token_, 9));
+    const ArbiterId id = store_->find(key('a').identity)->id;
+    EXPECT_NE(send_with_token(net::format_key_line({key('a').identity, key('b').secret})), "ok");
+    Connection as_token(loop_, port_, token_, 1);
+    Connection as_cluster(loop_, port_, {key('a').identity, token_.secret}, 1);
+    EXPECT_TRUE(until([&] { return as_token.failures && as_cluster.failures; }));
+    EXPECT_FALSE(as_token.connection.is_up() || as_cluster.connection.is_up());
+    EXPECT_EQ(store_->find(key('a').identity)->key, key('a'));
+    EXPECT_EQ(store_->find(key('a').identity)->id, id);
+}
+
 TEST_F(ArbiterControlTest, PublicSocketOnlyListsSitesWithUniqueKeyPrefixes) {
     ASSERT_TRUE(store_->add({std::string(9, 'a') + std::string(23, '0'), key('a').secret}));
     control_.reset();
     control_ = std::make_unique<ControlServer>(loop_, *store_, *server_, directory_ + "/sock",
                                                ControlServer::Access::everyone);
-    pb::ArbiterControl token;
-    token.set_token(true);
     for (const pb::ArbiterControlReply& reply :
-         {call(token), remove("bbbb", true),
-          add(std::string(32, '1') + ":" + std::string(64, '5'))}) {
-        EXPECT_EQ(reply.token(), "");
+         {call(test::make_token_request(token_, 1)), remove("bbbb", true)}) {
+        EXPECT_FALSE(store_->find_token(token_.identity));
         EXPECT_EQ(reply.status().clusters_size(), 0);
         std::string keys;
         for (const pb::Site& site : reply.status().sites()) keys += site.key() + " ";
@@ -547,16 +580,16 @@ TEST_F(ArbiterControlTest, PublicSocketOnlyListsSitesWithUniqueKeyPrefixes) {
 
 TEST_F(ArbiterControlTest, RejectsInvalidKeysAndPrefixes) {
     const std::string secret(64, '5');
+    call(test::make_token_request(token_, 1));
     for (const std::string& line :
          {std::string("x"), "short:" + secret, std::string(32, 'a') + ":5555",
           std::string(32, 'A') + ":" + secret,
           std::string(32, '1') + ":" + secret + "\n" + std::string(32, '2') + ":" + secret}) {
-        const pb::ArbiterControlReply reply = add(line);
-        EXPECT_EQ(reply.code(), 65u) << line;
-        EXPECT_EQ(reply.reason().find("5555"), std::string::npos)
-            << "the error message reveals the key";
+        const std::string reply = send_with_token(line);
+        EXPECT_TRUE(!reply.empty() && reply != "ok") << line;
+        EXPECT_EQ(reply.find("5555"), std::string::npos) << "the error message reveals the key";
     }
-    EXPECT_NE(remove("7777").code(), 0u);
+    EXPECT_FALSE(remove("7777").has_changed());
     // The prefix is too short.
     EXPECT_EQ(remove("a").code(), 64u);
     EXPECT_EQ(store_->clusters().size(), 2u);

@@ -7,8 +7,8 @@
 #include <chrono>
 
 #include "arbiter/arbiterd/record_store.h"
-#include "arbiter/arbiterd/tokens.h"
 #include "arbiter_support.h"
+#include "tests/support/enrollment.h"
 #include "tests/support/memory_env.h"
 
 namespace assent::arbiter {
@@ -216,13 +216,16 @@ TEST_F(ArbiterStore, FailedSyncIsFatal) {
     EXPECT_LT(store_->durable_batch(), batch);
 }
 
-TEST(ArbiterTokens, ExpireAndAreBounded) {
-    Tokens tokens;
-    const net::TlsKey key = tokens.issue(0);
-    EXPECT_EQ(tokens.find_secret(key.identity, Tokens::kLifetimeUs - 1), key.secret);
-    EXPECT_FALSE(tokens.find_secret(key.identity, Tokens::kLifetimeUs));
-    for (size_t i = 0; i < Tokens::kMaxTokens; ++i) tokens.issue(0);
-    EXPECT_FALSE(tokens.find_secret(key.identity, 0));
+TEST_F(ArbiterStore, TokensExpireAndAreBoundedAndARepetitionDoesNotExtendThem) {
+    open({.tokens = 1});
+    pb::ArbiterToken token = test::make_token_request({"old", "secret"}, 1).add_token();
+    token.set_expires_ms(wall_now_ms());
+    EXPECT_TRUE(*store_->add_token(token));
+    EXPECT_FALSE(store_->find_token("old") || store_->add_with_token(key('a'), "old"));
+    EXPECT_TRUE(*store_->add_token(test::make_token_request({"new", "secret"}, 1).add_token()));
+    EXPECT_FALSE(*store_->add_token(test::make_token_request({"new", "secret"}, 9).add_token()));
+    EXPECT_EQ(store_->find_token("new")->remaining_uses(), 1u);
+    EXPECT_FALSE(store_->add_token(test::make_token_request({"third", "secret"}, 1).add_token()));
 }
 
 TEST_F(ArbiterStore, DoesNotStartOnDiskThatRefusesWrites) {
