@@ -55,6 +55,7 @@ nav:
   - For operators:
       - Tutorial: tutorials/operator.md
       - how-to/runbook.md
+      - how-to/ansible.md
       - how-to/pcs.md
       - how-to/pacemaker-resources.md
       - how-to/postgresql-pacemaker.md

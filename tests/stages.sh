@@ -327,6 +327,9 @@ stage_readme() { "$top/tests/package/readme" "$@"; }
 stage "operations ..." "setup, replacement of a node, backup and restore"
 stage_operations() { "$top/tests/package/operations" "$@"; }
 
+stage "ansible ..." "three pairs and an arbiter with the Ansible role"
+stage_ansible() { "$top/tests/package/ansible" "$@"; }
+
 stage "upgrade ..." "a rolling upgrade to the working tree and back, under load"
 stage_upgrade() {
     [ -z "$wants_help" ] || exec "$top/tests/package/upgrade" --help
