@@ -82,6 +82,8 @@ void serve_new_node(const pb::AgentRequest& request, Applier& applier, pb::Agent
         fail("corosync's key is being replaced. Try again in a few seconds");
     applier.write_conf(0);
     for (const HostFile& file : collect_host_files(facts.document)) {
+        // The options of a service can contain this host's address.
+        if (file.path.starts_with("/etc/default/")) continue;
         pb::AgentReply::File& sent = *reply.add_files();
         sent.set_path(file.path);
         sent.set_mode(file.mode);

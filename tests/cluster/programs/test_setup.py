@@ -53,7 +53,11 @@ def test_five_commands_set_up_a_pair_whose_node_can_be_replaced():
 def test_third_node_joins_and_nodes_and_arbiter_are_removed():
     with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
         set_up_pair(operator, arbiter)
+        options = "/etc/default/assent-exporter"
+        for host in (alpha, beta, gamma):
+            host.run("sh", "-c", f"echo '--listen {host.address}' >{options}")
         operator.join(gamma)
+        assert gamma.run("cat", options).stdout == f"--listen {gamma.address}\n"
         assert alpha.read_conf() == beta.read_conf() == gamma.read_conf()
         wait_no_findings(alpha, beta, gamma)
         assert [host.expected_votes() for host in (alpha, beta, gamma)] == [3, 3, 3]

@@ -12,7 +12,6 @@
     - name: Schedule the backups
       ansible.builtin.import_tasks: backups.yml
 
-# This task follows the join, which replaces the file with that of the other node.
 - name: Set the exporter's address
   ansible.builtin.lineinfile:
     path: /etc/default/assent-exporter
