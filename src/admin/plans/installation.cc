@@ -308,6 +308,10 @@ void install(const Installation& installation, const std::string& command) {
 
 void start_services(const Session& session, bool starts_corosync) {
     set_phase(pb::AgentState::STARTING);
+    // The agent starts with corosync or assentd, and would report the unit as disabled.
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    if (uses_etcd(settings::get_values(copy.settings()))) run_systemctl({"enable", "assent-etcd"});
     if (starts_corosync) run_systemctl({"enable", "--now", "corosync"});
     run_systemctl({"enable", "--now", "assent-agent", "assentd"});
     wait_until("assentd", step_timeout(session), [&session] {

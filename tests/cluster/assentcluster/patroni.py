@@ -52,6 +52,8 @@ class Administrator(Operator):
         ]
 
     def systemctl(self, host, verb, *units):
+        if (verb, *units) == ("enable", "assent-etcd"):  # "enable --now" follows.
+            return
         units = [unit for unit in units if unit != "assent-etcd.socket"]
         lab_units = [unit for unit in units if unit in self.lab.units[host.node]]
         if set(units) - set(lab_units) - {"--now"}:
