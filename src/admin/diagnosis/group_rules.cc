@@ -212,14 +212,36 @@ class GroupRules {
 
     void check_arbiters() {
         const std::vector<status::Arbiter>& arbiters = status_.arbiters;
-        const size_t usable_count = std::ranges::count_if(arbiters, &status::Arbiter::can_store);
         for (const status::Arbiter& arbiter : arbiters)
-            check_arbiter(arbiter, 2 * usable_count > arbiters.size() ? advice : warning);
+            check_arbiter(arbiter, rate_unusable_arbiter(status_));
+        for (const Status& peer : facts_.peer_groups)
+            if (peer.group == status_.group) check_arbiters_of(peer);
         if (arbiters.empty() && count_nodes() == 2 && !status_.voters.empty() &&
             !is_known("quorum-unsupported"))
             add({"no-arbiters", advice,
                  "The cluster has two nodes and no arbiter, so the loss of either stops all writes",
                  "See \"Two nodes\" in the runbook"});
+    }
+
+    static Severity rate_unusable_arbiter(const Status& view) {
+        const size_t usable_count =
+            std::ranges::count_if(view.arbiters, &status::Arbiter::can_store);
+        return 2 * usable_count > view.arbiters.size() ? advice : warning;
+    }
+
+    // A node that cannot reach an arbiter cannot send it a verdict, so this node reports the fault.
+    void check_arbiters_of(const Status& peer) {
+        for (const status::Arbiter& own : status_.arbiters) {
+            const auto seen =
+                std::ranges::find(peer.arbiters, own.address, &status::Arbiter::address);
+            if (own.can_store && !status::has_node(own.running_nodes, peer.node) &&
+                seen != peer.arbiters.end() && !seen->is_reachable)
+                add({"arbiter-missing",
+                     rate_unusable_arbiter(peer),
+                     fmt::format("The arbiter {} is unreachable from $NODES", own.address),
+                     "Run 'assentctl status' there to see the reason",
+                     {peer.node}});
+        }
     }
 
     // `if_unusable` is the severity of an arbiter that cannot vote.

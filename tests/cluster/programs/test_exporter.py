@@ -421,6 +421,11 @@ def test_fleet_follows_a_real_site():
             wait_for_sites(arbiter, ["degraded"], "conf-broken")
             cluster[2].write_conf(conf)
             wait_for_sites(arbiter, ["healthy"])
+            # The node that has this fault cannot report it to the arbiter.
+            cluster.switch.cut(2, peer=arbiter.node)
+            wait_for_sites(arbiter, ["degraded"], "arbiter-missing")
+            cluster.switch.heal()
+            wait_for_sites(arbiter, ["healthy"])
             cluster[3].daemon.kill()
             wait_for_sites(arbiter, ["degraded"], "node-missing")
             arbiter.daemon.pause()

@@ -125,9 +125,10 @@ void GroupReporter::add_status_if_changed(pb::GroupReport& report, int64_t now_u
     StatusKeys summary = make_status_keys(current);
     // The other nodes derive findings from these fields.
     summary["facts"] =
-        fmt::format("{} {} {} {} {} {} {}", current.is_disk_stalled, current.last_backup_ms,
+        fmt::format("{} {} {} {} {} {} {} {}", current.is_disk_stalled, current.last_backup_ms,
                     current.config_problem, current.ledger_damage, current.quarantined.size(),
-                    current.application.faults.size(), current.application.is_checkpoint_overdue);
+                    current.application.faults.size(), current.application.is_checkpoint_overdue,
+                    std::ranges::count_if(current.arbiters, &status::Arbiter::is_reachable));
     if (summary == reported_summary_ && now_us < repeat_status_us_) return;
     reported_summary_ = std::move(summary);
     repeat_status_us_ = now_us + kRepeatIntervalUs;
