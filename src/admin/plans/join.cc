@@ -401,7 +401,7 @@ void require_distinct_names(const JoinFacts& facts, SetupPlan& plan) {
         if (can_mistake_entry(facts.host.name, name, node.name()))
             plan.refuse(
                 kNameInUse,
-                fmt::format("this host has the name of the node {} ({}), and corosync "
+                fmt::format("this host has the same name as {} ({}), and corosync "
                             "identifies a host by its host name, even with --name. Run "
                             "'hostnamectl set-hostname NAME' here, and repeat the command{}",
                             node.name(), node.addresses(0), alternative));
@@ -603,7 +603,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         host.state.command() == facts.token && host.state.phase() >= pb::AgentState::STARTING;
     if (is_listed && !matches_options(plan.node, options))
         plan.refuse(kAlreadyMember,
-                    fmt::format("this host is the node {}, whose name and addresses "
+                    fmt::format("this host is already a member as {}, whose name and addresses "
                                 "this command cannot change",
                                 describe_node(plan.node)));
     if (!is_in_cluster || !has_installed) {
@@ -614,7 +614,7 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         if (!is_listed) plan_new_node(facts, options, plan);
         if (configures_corosync) require_distinct_names(facts, plan);
         if (is_listed && !is_in_cluster && !options.replaces_node)
-            plan.refuse(kAddressInUse, fmt::format("this host has the address of the node {}. Use "
+            plan.refuse(kAddressInUse, fmt::format("this host has the same address as {}. Use "
                                                    "--replace to take its place",
                                                    describe_node(plan.node)));
         for (const std::string& error : facts.probe_errors)
