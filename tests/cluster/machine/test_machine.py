@@ -539,7 +539,9 @@ def check_rolling_upgrade(service):
         return any(find_output(each, "running version 2") for each in service.replicas.values())
 
     assert not has_new_task_run()
-    assert cluster[1].ctl("machine", "upgrade", timeout=DEADLINE_S).json["version"] == 2
+    for changed in (True, False):
+        upgrade = cluster[1].ctl("machine", "upgrade", timeout=DEADLINE_S).json
+        assert (upgrade["version"], upgrade["changed"]) == (2, changed)
     wait_for(has_new_task_run, DEADLINE_S, "the task of version 2")
     assert cluster[1].ctl("call", GROUP, "count").json["result"] == 1
 

@@ -51,7 +51,9 @@ def check_key_limits(tenants):
 
     tenants.run_ctl(1, *remote, "machine", "keys", code=77)
     tenants.run_ctl(1, *remote, "machine", "keys", "--min-age", "1", code=77)
-    tenants.run_ctl(2, "machine", "keys", "--principal-mib", "1")
+    for changed in (True, False):
+        limits = tenants.run_ctl(2, "machine", "keys", "--principal-mib", "1").json
+        assert limits["changed"] is changed
 
     async def use_all_keys():
         address = tenants.cluster[1].unix_socket

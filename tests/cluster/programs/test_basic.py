@@ -73,7 +73,7 @@ def check_commands(host):
     assert host.ctl("get", "k", as_json=False).out == "1\n"
     assert host.ctl("get", "--raw", "k", as_json=False).out == "1"
     failed = host.ctl("cas", "k", "0", "2")
-    assert failed.rc == 108
+    assert failed.rc == 108 and failed.json["changed"] is False
     assert (
         host.ctl("debug", "outcome", failed.json["client"], failed.json["sequence"]).rc == 108
     ), "the outcome of a failed cas must also have exit code 108"
@@ -82,6 +82,8 @@ def check_commands(host):
     assert host.ctl("put", "k", "-", input="from standard input").rc == 0
     assert host.get("k") == "from standard input"
     written = host.put("k", "3").json
+    assert written["changed"] is True
+    assert host.ctl("txn", "-", input="get k\n").json["changed"] is False
     outcome = host.ctl("debug", "outcome", written["client"], written["sequence"])
     assert outcome.rc == 0 and outcome.json["outcome"] == "confirmed", str(outcome)
     assert host.ctl("del", "k").rc == 0

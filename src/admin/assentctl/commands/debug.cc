@@ -58,6 +58,7 @@ struct WriteOutcome : Command {
         }
         Output output = format_write_reply(reply, context);
         output.is_write = false;
+        output.json.erase("changed");
         if (!output.error) output.text.replace(0, output.text.find(':'), "confirmed");
         if (shows_result) {
             output.text += reply.no_result() ? escape_text(reply.reason()) + "\n"

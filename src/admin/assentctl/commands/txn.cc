@@ -130,6 +130,10 @@ struct Txn : WriteCommand {
         pb::KvResult result;
         result.ParseFromString(reply.result());
         Output output = format_write_reply(reply, context);
+        const auto is_write = [](const pb::KvOp& op) {
+            return op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE;
+        };
+        if (std::ranges::none_of(txn->ops(), is_write)) output.json["changed"] = false;
         output.json["failed_operation"] = number_or_null(result.failed_operation());
         output.json["found"] = Json::array();
         int next_item = 0;

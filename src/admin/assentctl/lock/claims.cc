@@ -345,7 +345,7 @@ class ClaimHandle {
 // Formats the fencing number, the lease, or both, as `lock` and `lease grant` print them.
 Output format_granted_claim(const std::string& name, const lib::ClaimState& state,
                             bool with_lease) {
-    Output output;
+    Output output{.json = {{"changed", true}}};
     if (!name.empty()) {
         output.text = std::to_string(state.number) + (with_lease ? " " : "");
         add_bytes(output.json, "name", name);

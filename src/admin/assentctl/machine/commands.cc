@@ -332,7 +332,7 @@ struct Checkpoint : Command {
     Output run(Context& context) override {
         const uint64_t index = ReplicaAccess(context).write_checkpoint();
         return {fmt::format("done: this node's checkpoint includes index {}\n", index),
-                {{"outcome", "done"}, {"index", index}}};
+                {{"outcome", "done"}, {"changed", true}, {"index", index}}};
     }
 };
 
@@ -394,8 +394,14 @@ struct Keys : Command {
         changes.set_total_mib(total_mib);
         ReplicaAccess replicas(context);
         replicas.describe();
-        if (changes.ByteSizeLong()) replicas.write(std::move(write), "cannot change the limits");
-        return format_key_usage(replicas.read_key_usage());
+        const pb::MachineKeyUsage before = replicas.read_key_usage();
+        if (!changes.ByteSizeLong()) return format_key_usage(before);
+        replicas.write(std::move(write), "cannot change the limits");
+        const pb::MachineKeyUsage after = replicas.read_key_usage();
+        Output output = format_key_usage(after);
+        output.json["changed"] =
+            before.limits().SerializeAsString() != after.limits().SerializeAsString();
+        return output;
     }
 };
 
@@ -442,7 +448,7 @@ struct Upgrade : Command {
                               version)
                 : fmt::format("done: the group has switched from version {} to version {}\n",
                               previous, version),
-            {{"outcome", "done"}, {"version", version}}};
+            {{"outcome", "done"}, {"changed", version != previous}, {"version", version}}};
     }
 
   private:
@@ -523,7 +529,8 @@ struct ClearFaults : Command {
         pb::MachineWrite write;
         write.set_clear_faults(true);
         replicas.write(std::move(write), "cannot clear the faults");
-        return {"done: a fault will be reported again if it recurs\n", {{"outcome", "done"}}};
+        return {"done: a fault will be reported again if it recurs\n",
+                {{"outcome", "done"}, {"changed", true}}};
     }
 };
 

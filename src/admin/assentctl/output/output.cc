@@ -185,6 +185,7 @@ Output format_write_reply(const pb::Reply& reply, const Context& context) {
     }
     const bool lacks_reason = output.error && reply.reason().empty();
     output.json = {{"outcome", outcome},
+                   {"changed", code == ExitCode::unknown ? Json() : Json(code == ExitCode::done)},
                    {"index", number_or_null(reply.index())},
                    {"epoch", number_or_null(reply.epoch())},
                    {"client", client.empty() ? Json() : Json(client)},

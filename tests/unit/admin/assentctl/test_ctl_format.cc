@@ -83,7 +83,7 @@ TEST(CtlOutput, Write) {
     EXPECT_EQ(result.err, "");
     EXPECT_EQ(result.code, ExitCode::done);
     EXPECT_EQ(print_reply(done, json).out,
-              R"({"schema":1,"outcome":"confirmed","index":12,"epoch":3,)"
+              R"({"schema":1,"outcome":"confirmed","changed":true,"index":12,"epoch":3,)"
               R"("client":"12-89abcdef01234567","sequence":1,"reason":""})"
               "\n");
 
@@ -100,12 +100,13 @@ TEST(CtlOutput, Write) {
     pb::Reply refused = reply(pb::NO_MAJORITY, "no quorum", 0, 0);
     refused.set_cause(ASSENT_CAUSE_NOT_QUORATE);
     result = print_reply(refused, json);
-    EXPECT_EQ(result.out,
-              R"({"schema":1,"outcome":"refused","index":null,"epoch":null,"client":null,)"
-              R"("sequence":null,"reason":"no quorum","error":{"code":106,"cause":"not_quorate",)"
-              R"("message":"no quorum","advice":"Run 'assentctl status' to see which nodes are )"
-              R"(missing","checks":[]}})"
-              "\n");
+    EXPECT_EQ(
+        result.out,
+        R"({"schema":1,"outcome":"refused","changed":false,"index":null,"epoch":null,"client":null,)"
+        R"("sequence":null,"reason":"no quorum","error":{"code":106,"cause":"not_quorate",)"
+        R"("message":"no quorum","advice":"Run 'assentctl status' to see which nodes are )"
+        R"(missing","checks":[]}})"
+        "\n");
     EXPECT_EQ(result.err,
               "assentctl: no majority: no quorum\n  Nothing was written. Run "
               "'assentctl status' to see which nodes are missing\n");
