@@ -52,8 +52,6 @@ class Administrator(Operator):
         ]
 
     def systemctl(self, host, verb, *units):
-        if (verb, *units) == ("enable", "assent-etcd"):  # "enable --now" follows.
-            return
         units = [unit for unit in units if unit != "assent-etcd.socket"]
         lab_units = [unit for unit in units if unit in self.lab.units[host.node]]
         if set(units) - set(lab_units) - {"--now"}:
@@ -62,7 +60,7 @@ class Administrator(Operator):
             process = self.lab.units[host.node][unit]
             if verb in ("stop", "disable", "restart"):
                 process.stop(60)
-            if verb in ("start", "enable", "restart"):
+            if verb in ("start", "restart") or (verb == "enable" and "--now" in units):
                 process.start()
 
 

@@ -36,7 +36,7 @@ def set_up_cluster(site):
     site.complete(first, "group add kv")
     site.complete(first, "group add machine application=attached digest_every=64")
     site.complete(first, "group add cpg application=subscribers")
-    first.systemctl("enable", *APPLICATIONS)
+    first.systemctl("enable", "--now", *APPLICATIONS)
     site.complete(first, "-t 60 wait writable")
     add_other_hosts(site, first)
 
@@ -50,7 +50,7 @@ def add_other_hosts(site, member):
 
 def join(site, node, member, options=""):
     site.load.forget_position(node)
-    node.systemctl("enable", "machine", "cpg")
+    node.systemctl("enable", "--now", "machine", "cpg")
     site.complete(member, "cluster token")
     site.administer(node, f"cluster join --yes {options}TOKEN")
 
@@ -186,7 +186,7 @@ def import_group(site):
     source.shell(f"""echo '{{"sum": 10}}' >{store}; sync -f {store}""")
     site.complete(source, "group add imported application=attached")
     for node in site.nodes:
-        node.systemctl("enable", "imported")
+        node.systemctl("enable", "--now", "imported")
     # Only the repetition of an interrupted import needs --force.
     site.administer(source, "group import --yes --force=unsaved-data imported", [ALREADY_EXISTS])
     for node in site.nodes:
@@ -202,7 +202,7 @@ def forget_subscriber(site):
     node.systemctl("disable", "cpg")
     site.load.forget_position(node)
     site.administer(node, "-g cpg member forget soak")
-    node.systemctl("enable", "cpg")
+    node.systemctl("enable", "--now", "cpg")
 
 
 def upgrade_machine(site):
@@ -372,7 +372,7 @@ def revert_all_nodes(site):
             accept_loss(site, group)
             site.complete(site.choose_node(), f"-g {group} repair new-history --yes")
     for node in site.nodes:
-        node.systemctl("enable", "cpg")
+        node.systemctl("enable", "--now", "cpg")
 
 
 def accept_loss(site, group):
@@ -393,7 +393,7 @@ def rebuild_from_backup(site):
         for node in site.nodes:
             node.reinstall()
         site.administer(first, f"cluster create --yes --backup {file}")
-        first.systemctl("enable", *APPLICATIONS)
+        first.systemctl("enable", "--now", *APPLICATIONS)
         force = "--force=other-cluster,unknown-leases,unsaved-data"
         site.administer(first, f"restore --yes {force} {file}")
     add_other_hosts(site, first)

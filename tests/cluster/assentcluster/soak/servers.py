@@ -49,6 +49,8 @@ class Server:
                 return
             if verb == "enable":
                 self._enabled.update(names)
+                if "--now" not in arguments:
+                    return
             if verb == "disable":
                 self._enabled.difference_update(names)
             for name in reversed(names) if verb in ("stop", "disable", "restart") else ():
@@ -195,5 +197,5 @@ def create_node(host, switch, log, planted_bug):
 
 def create_arbiter(host, switch, log):
     server = Server(host, switch, {"assent-arbiterd": host.daemon}, [ARBITER_DISK], log)
-    server.systemctl("enable", "assent-arbiterd")
+    server.systemctl("enable", "--now", "assent-arbiterd")
     return server

@@ -90,8 +90,7 @@ class Site(Operator):
         return [node for node in self.nodes if node is not excluded]
 
     def systemctl(self, host, verb, *units):
-        if (verb, *units) != ("enable", "assent-etcd"):  # "enable --now" follows.
-            self.nodes[host.node - 1].systemctl(verb, *units)
+        self.nodes[host.node - 1].systemctl(verb, *units)
 
     @staticmethod
     def read_status(node, group="kv"):
