@@ -1,7 +1,5 @@
 #include "machine/runtime/state_machine.h"
 
-#include <fmt/ranges.h>
-
 #include <algorithm>
 #include <ctime>
 
