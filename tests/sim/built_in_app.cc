@@ -71,7 +71,7 @@ void BuiltInApp::step() {
         if (const auto* pending = std::get_if<PendingRequest>(&item)) {
             held_.push_back(*pending);
         } else if (std::holds_alternative<DigestMark>(item)) {
-            completions_.digests.push_back({Token(), app_.applied(), app_.digest()});
+            completions_.digests.push_back({app_.applied(), app_.digest()});
         } else if (auto done = run_snapshot_step(std::get<SnapshotStep>(item), app_)) {
             completions_.snapshot_results.push_back(std::move(*done));
         }

@@ -95,10 +95,6 @@ void ApplicationRunner::find_result(Token token, Index index) {
     enqueue_request({token, RequestKind::find_result, index, {}, {}});
 }
 
-void ApplicationRunner::digest(Token token) {
-    enqueue_request({token, RequestKind::digest, {}, {}, {}});
-}
-
 void ApplicationRunner::start_digest() { enqueue(0, DigestBarrier{}); }
 
 void ApplicationRunner::queue_snapshot_step(SnapshotStep step) {
@@ -427,10 +423,10 @@ void ApplicationRunner::launch_digest() {
 void ApplicationRunner::run_digest(Application::DigestJob job, Index index) {
     ::pthread_setname_np(::pthread_self(), "digest");
     ::setpriority(PRIO_PROCESS, 0, kDigestNiceness);  // affects only this thread
-    AppDigest result{Token(), index, 0, false};
+    AppDigest result{index, 0, false};
     try {
         if (const std::optional<uint64_t> digest = job ? job(digest_cancelled_) : std::nullopt)
-            result = {Token(), index, *digest};
+            result = {index, *digest};
     } catch (const DamagedStore& e) {
         // The node must not count as a healthy replica. Its next start replaces the store.
         if (!stop_) on_failure_(e.what());
@@ -468,9 +464,6 @@ void ApplicationRunner::execute_exclusively(const Request& request, AppCompletio
         case RequestKind::find_result:
             out.replies.push_back(
                 {request.token, applied_index_, application_->find_result(request.index)});
-            return;
-        case RequestKind::digest:
-            out.digests.push_back({request.token, applied_index_, application_->digest()});
             return;
         case RequestKind::flush: application_->request_flush(); return;
         case RequestKind::snapshot_step:

@@ -57,8 +57,6 @@ class ApplicationRunner : public ApplicationThread {
     void apply(std::vector<EntryPtr> entries) override;
     void query(Token token, Index after, std::string request, uint64_t requester) override;
     void find_result(Token token, Index index) override;
-    // Queues a call of Application::digest(). The result is delivered as an AppDigest with `token`.
-    void digest(Token token);
     void start_digest() override;
     void request_flush() override;
     void cancel_request(Token token) override;
@@ -77,7 +75,7 @@ class ApplicationRunner : public ApplicationThread {
     bool is_stalled() const override { return stalled_.load(std::memory_order_relaxed); }
 
   private:
-    enum class RequestKind : uint8_t { query, find_result, digest, snapshot_step, flush };
+    enum class RequestKind : uint8_t { query, find_result, snapshot_step, flush };
     struct Request {
         Token token;
         RequestKind kind;

@@ -20,7 +20,6 @@ struct AppReply {
 
 // A digest of the application's state at the index `applied`.
 struct AppDigest {
-    Token token;
     Index applied;
     uint64_t digest = 0;
     // False if the computation was cancelled, is not supported, or failed with `error`.

@@ -188,7 +188,6 @@ class RunnerTest : public ::testing::Test {
             order_.push_back(a.token.value);
             replies_[a.token.value] = a.reply ? *a.reply : "error: " + a.reply.error();
         }
-        for (auto& d : completions.digests) digests_.push_back(d);
     }
     bool take_applied(uint64_t index) {
         return take_until([&] { return applied_ == Index(index); });
@@ -218,7 +217,6 @@ class RunnerTest : public ::testing::Test {
     std::map<uint64_t, std::string> replies_;
     // The tokens of the replies, in order of arrival.
     std::vector<uint64_t> order_;
-    std::vector<AppDigest> digests_;
     // The highest number of results and replies that were collected at once.
     size_t largest_collection_ = 0;
 };
@@ -339,15 +337,11 @@ TEST_F(RunnerTest, QueriesSeePreviouslyQueuedEntries) {
     runner_->query(Token(2), Index(14), "bad", 0);
     runner_->find_result(Token(3), Index(14));
     runner_->find_result(Token(4), Index(99));
-    runner_->digest(Token(5));
-    ASSERT_TRUE(take_until([&] { return replies_.size() == 4 && digests_.size() == 1; }));
+    ASSERT_TRUE(take_until([&] { return replies_.size() == 4; }));
     EXPECT_EQ(replies_[1], "a@14");
     EXPECT_EQ(replies_[2], "error: malformed");
     EXPECT_EQ(replies_[3], "r14");
     EXPECT_EQ(replies_[4], "error: not known");
-    EXPECT_EQ(digests_[0].token, Token(5));
-    EXPECT_EQ(digests_[0].applied, Index(14));
-    EXPECT_EQ(digests_[0].digest, 42u);
 }
 
 TEST_F(RunnerTest, DefersQueriesUntilTheirIndexIsApplied) {
