@@ -1,12 +1,10 @@
 // The part of the kv state machine that executes queries and computes the digest.
-#define XXH_INLINE_ALL
-#include <xxhash.h>
-
 #include <algorithm>
 #include <climits>
 
 #include "common/codec/field_writer.h"
 #include "common/codec/scan.h"
+#include "daemon/kv/digest.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/machine.h"
 #include "proto/kv.pb.h"
@@ -178,21 +176,8 @@ bool Machine::fill_page(const pb::KvScan& scan, KvStore::View& view, pb::KvAnswe
 }
 
 uint64_t Machine::digest() {
-    XXH3_state_t state;
-    XXH3_64bits_reset(&state);
-    auto add = [&state](std::string_view bytes) {
-        XXH3_64bits_update(&state, bytes.data(), bytes.size());
-    };
-    const std::string first(kDataPrefix);
-    store_.scan(first, prefix_end(first), [&add](std::string_view key, std::string_view value) {
-        for (std::string_view part : {key, decode_record(value).value}) {
-            add(encode_number(part.size()));
-            add(part);
-        }
-        return true;
-    });
-    add(encode_number(applied_index_.value));
-    return XXH3_64bits_digest(&state);
+    const std::atomic<bool> cancelled = false;
+    return *contents_digest(*store_.view(), cancelled) ^ applied_index_.value;
 }
 
 }  // namespace assent::kv
