@@ -1,4 +1,4 @@
-// The part of the kv state machine that executes queries and computes the digest.
+// The part of the kv state machine that executes queries.
 #include <algorithm>
 #include <climits>
 
