@@ -10,7 +10,6 @@ dist_man_MANS += \
 	man/assent_locks.7 \
 	man/assent_findings.7 \
 	man/assent_keys.7 \
-	man/assent_overview.7 \
 	man/assent_porting.7 \
 	man/assentctl-admin.8 \
 	man/assentctl-backup.8 \

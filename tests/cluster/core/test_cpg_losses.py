@@ -1,4 +1,7 @@
-"""The two ways in which plain CPG loses messages although no application fails (assent_porting(7)).
+"""The two ways in which plain CPG loses messages although no application fails.
+
+A host that rejoins while a sender has a large backlog can miss messages. A program that connects
+while corosync's send queue is full gets CS_OK for messages that corosync drops.
 
 Each test runs programs on plain CPG next to assent with `replication: cpg`, on the same corosync
 with default timers. It repeats the condition until the plain programs have lost messages, and then
