@@ -158,9 +158,7 @@ void Incidents::run_replays() {
     // The incident must end, so the other nodes must form a majority that has every entry.
     std::vector<NodeId> absent = world_.ever_rolled_back_nodes();
     absent.push_back(node.id());
-    if (world_.setup().arbiters || world_.setup().options.remove_voter_after_us ||
-        !world_.has_majority_without(absent))
-        return;
+    if (world_.setup().arbiters || !world_.has_majority_without(absent)) return;
     required_indexes_[node.id()] = required;
     world_.power_off(node.id());
     if (world_.random().one_in(2))

@@ -409,8 +409,7 @@ class GroupRules {
                                      : classify_participant(participant).label));
     }
 
-    // Reports nodes in the nodelist that are not voters, for example because they were offline for
-    // longer than remove_voter_after_ms or have not caught up.
+    // Reports nodes in the nodelist that are not voters, for example because they are catching up.
     void check_non_voters() {
         // An interrupted restore leaves a group without voters.
         if (status_.voters.empty() && status_.is_restoring) {

@@ -32,7 +32,6 @@ void read_timers(const settings::Values& values, DaemonConfig& config, Problems&
     config.heartbeat_ms = values.number("heartbeat_ms");
     config.master_timeout_ms = values.number("master_timeout_ms");
     config.request_timeout_ms = values.number("request_timeout_ms");
-    config.remove_voter_after_ms = values.number("remove_voter_after_ms");
     config.startup_wait_ms = values.number("startup_wait_ms");
     if (config.master_timeout_ms < 2 * config.heartbeat_ms)
         problems.push_back(

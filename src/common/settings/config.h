@@ -58,7 +58,6 @@ struct DaemonConfig {
     int log_level = -1;
     status::ReplicationMode replication = status::ReplicationMode::automatic;
     int64_t heartbeat_ms = 0, master_timeout_ms = 0, request_timeout_ms = 0;
-    int64_t remove_voter_after_ms = 0;
     int64_t startup_wait_ms = 0;
     // The size limits for a write to a kv group and to an attached application. The setting
     // max_write_bytes changes both. The second default is higher, because assent-etcd must accept

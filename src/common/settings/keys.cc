@@ -41,7 +41,6 @@ constexpr Setting kSettings[] = {
     {"heartbeat_ms", number, kCluster, kRestart, "100", 10, 10'000},           // tuning
     {"master_timeout_ms", number, kCluster, kRestart, "1000", 100, 120'000},   // tuning
     {"request_timeout_ms", number, kCluster, kRestart, "5000", 100, 600'000},  // tuning
-    {"remove_voter_after_ms", number, kCluster, kRestart, "0", 0, kDayMs},
     {"startup_wait_ms", number, kCluster, kRestart, "30000", 0, 600'000},
     {"max_write_bytes", size, kCluster, kRestart, "1M", kKiB, 2 * kMiB},
     {"ledger_segment_bytes", size, kCluster, kRestart, "64M", kMiB, kGiB},         // tuning

@@ -34,8 +34,6 @@ struct Options {
     int64_t heartbeat_us = 100'000;
     // The master timeout (T).
     int64_t master_timeout_us = 1'000'000;
-    // Voters that are offline for longer than this are removed until they return. 0 disables this.
-    int64_t remove_voter_after_us = 0;
     // How long a node or an arbiter that has booted waits for the other voters (rule R23).
     int64_t startup_wait_us = 30'000'000;
     // How long the master waits for a PROPOSE to carry a new confirm index before it sends a

@@ -80,7 +80,6 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
     options.core.priority = group.priority;
     options.core.heartbeat_us = config.heartbeat_ms * 1000;
     options.core.master_timeout_us = config.master_timeout_ms * 1000;
-    options.core.remove_voter_after_us = config.remove_voter_after_ms * 1000;
     options.core.startup_wait_us = config.startup_wait_ms * 1000;
     options.replication = config.replication;
     options.application = group.application;

@@ -86,13 +86,6 @@ void Reconfiguration::maybe_propose_config() {
     if (context_.now_us() < next_check_us_) return;
     next_check_us_ = context_.next_tick_us(options_.heartbeat_us);
     blocked_changes_.clear();
-    std::erase_if(absent_since_us_, [this](const auto& node_and_time) {
-        return view_.contains(node_and_time.first);
-    });
-    for (const Voter& voter : log_.config().voters) {
-        if (!view_.contains(voter.node))
-            absent_since_us_.try_emplace(voter.node, context_.now_us());
-    }
 
     const bool is_joint = !log_.config().outgoing.empty();
     Config config = is_joint ? plan_joint_config_exit() : plan_next_change();
@@ -219,7 +212,6 @@ std::vector<Voter> Reconfiguration::plan_voters() {
         if (listed.votes == 0) continue;
         const Voter* current = find_by_node(current_voters, listed.node);
         const Voter candidate{listed.node, peers_.current_ledger_id(listed.node), listed.votes};
-        if (current && has_been_absent_too_long(listed.node)) continue;
         if (current && (!candidate.ledger || candidate.ledger == current->ledger)) {
             voters.push_back({listed.node, current->ledger, listed.votes});
             continue;
@@ -251,14 +243,6 @@ std::vector<Voter> Reconfiguration::plan_voters() {
     std::sort(voters.begin(), voters.end(),
               [](const Voter& left, const Voter& right) { return left.node < right.node; });
     return voters;
-}
-
-bool Reconfiguration::has_been_absent_too_long(NodeId node) const {
-    // With arbiters, an absent node remains a voter and is only removed from the in-sync set.
-    if (!options_.remove_voter_after_us || log_.has_arbiters()) return false;
-    const auto absent = absent_since_us_.find(node);
-    return absent != absent_since_us_.end() &&
-           context_.elapsed_us(absent->second) >= options_.remove_voter_after_us;
 }
 
 // A node catches up before it becomes a voter, so that adding it does not stall writes (Ongaro's
@@ -359,7 +343,6 @@ std::optional<VoterChange> Reconfiguration::describe_change_in_progress() const 
 
 void Reconfiguration::end_mastership() {
     next_check_us_ = 0;
-    absent_since_us_.clear();
     blocked_changes_.clear();
 }
 

@@ -8,7 +8,6 @@
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
 
-#include <map>
 #include <optional>
 #include <vector>
 
@@ -44,8 +43,6 @@ class Reconfiguration {
   private:
     // Returns whether a quorum has stored both the EPOCH entry and the newest CONFIG.
     bool is_config_stored() const;
-    // Returns whether `node` has been outside the view long enough to be removed from the voters.
-    bool has_been_absent_too_long(NodeId node) const;
     // Returns whether `voter_set` has enough healthy voters to decide writes.
     bool can_decide_writes(const VoterSet& voter_set) const;
     // Returns whether the new arbiters of a joint configuration are ready to work without the old
@@ -94,8 +91,6 @@ class Reconfiguration {
 
     // When maybe_propose_config() next checks for changes.
     int64_t next_check_us_ = 0;
-    // For each voter that is not in the view, the time at which its absence was first noticed.
-    std::map<NodeId, int64_t> absent_since_us_;
     // See blocked_changes().
     std::vector<VoterChange> blocked_changes_;
 };

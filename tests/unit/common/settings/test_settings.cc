@@ -79,7 +79,6 @@ TEST(DaemonConfig, ParsesAllKeys) {
                                               {"heartbeat_ms", "50"},
                                               {"master_timeout_ms", "2000"},
                                               {"request_timeout_ms", "700"},
-                                              {"remove_voter_after_ms", "5000"},
                                               {"log_level", "debug"},
                                               {"max_write_bytes", "64k"},
                                               {"ledger_segment_bytes", "16M"},
@@ -99,7 +98,6 @@ TEST(DaemonConfig, ParsesAllKeys) {
     EXPECT_EQ(config.groups[1].name, "jobs-2");
     EXPECT_EQ(config.groups[1].user, "jobsd");
     EXPECT_EQ(config.port, 6000);
-    EXPECT_EQ(config.remove_voter_after_ms, 5000);
     EXPECT_EQ(config.log_level, LOG_DEBUG);
     EXPECT_EQ(config.listen, "fd00::7");
     EXPECT_EQ(config.client_port, 6001);

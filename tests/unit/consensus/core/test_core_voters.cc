@@ -258,23 +258,6 @@ TEST_F(VotersTest, RemovedMasterHandsOver) {
     EXPECT_FALSE(bench_.take_sent<Transfer>().empty());
 }
 
-TEST(Voters, ShrinkAfterRemovesAbsentNodeAndAddsItOnReturn) {
-    Options options = Bench::default_options();
-    options.remove_voter_after_us = 3'000'000;
-    Bench bench(3, Bench::empty_state(), {}, options);
-    bench.become_master_of_three();
-    bench.run_as_master(300'000, {2, 3});
-    bench.deliver(event::View{{NodeId(1), 8}, {NodeId(1), NodeId(2)}});
-    bench.run_as_master(2'500'000, {2});
-    EXPECT_EQ(bench.view().config.voters.size(), 3u);
-    bench.run_as_master(1'500'000, {2});
-    EXPECT_EQ(bench.view().config.voters.size(), 2u);
-    bench.connect_all_nodes();
-    bench.receive(3, bench.peer_status());
-    bench.run_as_master(1'000'000, {2, 3});
-    EXPECT_EQ(bench.view().config.voters.size(), 3u);
-}
-
 // The vote of a node with a new disk does not count as the vote of its old ledger.
 TEST(Voters, VoteCountsOnlyForLedgerThatCastIt) {
     std::vector<EntryPtr> ledger = Bench::bootstrapped_ledger(3);

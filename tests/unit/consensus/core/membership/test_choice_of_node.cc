@@ -88,8 +88,7 @@ TEST(RecoveryPlan, DoesNotCountPeerOfAnotherClusterTowardsMajority) {
         << reason_of(plan);
 }
 
-// With remove_voter_after, this node was removed from the voters while it was down, and does not
-// know that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
+// This node was removed from the voters while it was down, and does not know that. Node 2 knows, and the only other voter is lost. The recovery must run on node 2.
 TEST(RecoveryPlan, DirectsRemovedVoterToPeerWithNewerLedger) {
     Bench bench(3, Bench::voter_state(1), ledger_with_writes(3, 6));
     set_quorate_view(bench, {NodeId(1), NodeId(2)});
