@@ -107,8 +107,8 @@ pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_l
         client.call(request, time_limit.is_fixed ? time_limit.end : Clock::now() + kMaxWait);
     if (reply.code() == pb::DONE || reply.code() == pb::NOT_PERMITTED) return reply;
     reply.set_reason(
-        fmt::format("this node's data of group {} may be outdated ({}). Run the command "
-                    "on another node, or add --stale to save the data as it is",
+        fmt::format("this node's data of group {} may be outdated ({}). Repeat the command later "
+                    "or on another node. 'assentctl backup --stale' saves the data as it is",
                     client.session.group(), reply.reason()));
     return reply;
 }
