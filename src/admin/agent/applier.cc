@@ -186,6 +186,8 @@ void apply_authkey() {
         position >= 0 && read_conf_text(kAuthkeyPath) != state.next_authkeys(position)) {
         print_progress(fmt::format("Writing the new key to {}", kAuthkeyPath));
         drop_authkeys(confirmed, false);
+        // A removed host could otherwise fetch the new key with the token that it has joined with.
+        update_agent_state([](pb::AgentState& next) { next.clear_tokens(); });
         rewrite_file(kAuthkeyPath, state.next_authkeys(position));
     }
     pb::AgentRequest request;

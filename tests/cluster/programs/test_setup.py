@@ -339,6 +339,25 @@ def test_enrolled_site_does_not_send_its_key_to_another_holder_of_the_secret():
         assert change(operator, alpha, f"{add} --force=arbiter-lacks-key")
 
 
+def test_removed_host_neither_sets_the_verdict_nor_returns_after_a_rekey():
+    with fresh_hosts(3) as (operator, arbiter, alpha, beta, gamma):
+        set_up_pair(operator, arbiter)
+        write_secret(secrets.token_hex(32), alpha, gamma)
+        join = f"cluster join --from {alpha.address} --secret-file /run/secret --yes"
+        operator.ctl(alpha, "cluster token --secret-file /run/secret")
+        operator.ctl(gamma, join)
+        operator.ctl(alpha, "cluster remove node3 --yes")
+        wait_for(lambda: "host-removed" in gamma.ctl("check").out, 60, "the host to close")
+        operator.ctl(alpha, "cluster rekey --yes")
+        operator.ctl(gamma, f"{join} --replace", 77)
+
+        def is_healthy():
+            [site] = arbiter.status()["sites"]
+            return site["state"] == "healthy" and len(site["nodes"]) == 2
+
+        wait_for(is_healthy, 60, "the verdict of the remaining nodes")
+
+
 def test_use_of_a_token_never_extends_its_life():
     with fresh_hosts(2) as (operator, _, alpha, beta):
 
