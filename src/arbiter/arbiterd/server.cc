@@ -481,7 +481,8 @@ void Server::measure_response_loss(Connection& connection) {
 void Server::record_contact(Connection& connection, const wire::ArbiterRequestFrame& request) {
     connection.report = request.report;
     connection.report_received_us = raw_now_us();
-    if (request.summary) connection.summary = request.summary;
+    if (request.summary)
+        connection.summary = request.summary->names.empty() ? std::nullopt : request.summary;
     store_.record_contact(*connection.cluster, connection.cluster->name);
 }
 

@@ -30,7 +30,8 @@ constexpr size_t kMaxArbiterFrameBytes = 8u << 10;
 // The facts that an arbiter needs only to show the state of a site. No vote depends on them.
 // encode() truncates lists and names that are too long.
 struct NodeSummary {
-    // The names of the nodes in corosync's nodelist, by node ID. A name may be empty.
+    // The names of the nodes in corosync's nodelist, by node ID. A name may be empty. A host that
+    // was removed from its cluster lists no node, and does not affect the site's state.
     std::map<uint32_t, std::string> names;
     status::Verdict verdict;
     bool operator==(const NodeSummary&) const = default;

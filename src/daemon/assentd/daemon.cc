@@ -216,6 +216,7 @@ void Daemon::open_groups() {
         return report;
     };
     const auto summarize = [this] {
+        if (is_closed_) return wire::NodeSummary();
         wire::NodeSummary summary{{}, host_reports_->verdict()};
         for (const Node& node : cluster_->nodes) summary.names[node.id.value] = node.name;
         return summary;
