@@ -74,8 +74,9 @@ Arguments parse_arguments(int argc, char** argv) {
                                       "the time until the token expires (3600)");
     const auto uses = add_token_option("--uses", arguments.uses, "N",
                                        "the number of clusters that the token can add (1)");
-    const auto revoke = add_token_option("--revoke", arguments.revoked, "TOKEN",
-                                         "revoke a token; the part before the colon suffices");
+    const auto revoke =
+        add_token_option("--revoke", arguments.revoked, "TOKEN",
+                         "revoke a token, given as itself, its name or its secret file");
     revoke->excludes(file, ttl, uses);
     app.add_flag("--list", arguments.should_list, "list the valid tokens without their secrets")
         ->group("Options of token")
@@ -102,7 +103,7 @@ Arguments parse_arguments(int argc, char** argv) {
 void fill_token_request(const Arguments& arguments, pb::ArbiterControl& request) {
     if (arguments.should_list) return request.set_list_tokens(true);
     if (!arguments.revoked.empty())
-        return request.set_revoke_token(arguments.revoked.substr(0, arguments.revoked.find(':')));
+        return request.set_revoke_token(net::identify_token("arbiter", arguments.revoked));
     const net::TlsKey key = arguments.secret_file.empty()
                                 ? net::generate_token_key("arbiter")
                                 : net::read_token_key("arbiter", arguments.secret_file);

@@ -4,6 +4,7 @@
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <set>
 
@@ -58,6 +59,21 @@ TlsKey read_token_key(std::string_view purpose, const std::string& path) {
     };
     const std::string identity = encode_hex(derive("identity").substr(0, kTokenIdentityBytes));
     return {fmt::format("{}-{}", purpose, identity), derive("secret")};
+}
+
+std::string identify_token(std::string_view purpose, const std::string& text) {
+    if (::access(text.c_str(), F_OK) == 0) return read_token_key(purpose, text).identity;
+    const std::string identity = text.substr(0, text.find(':'));
+    const std::string prefix = fmt::format("{}-", purpose);
+    if (identity.starts_with(prefix) &&
+        decode_hex(identity.substr(prefix.size())).value_or("").size() == kTokenIdentityBytes)
+        return identity;
+    throw Failure(
+        fmt::format(
+            "nothing was revoked, because the argument is not a token. Pass the token, its name "
+            "(such as {}0123abcd) or the file with its secret",
+            prefix),
+        int(ExitCode::usage));
 }
 
 std::string digest_secret(std::string_view secret) {

@@ -23,6 +23,10 @@ TlsKey generate_token_key(std::string_view purpose);
 // too weak. No message contains the secret.
 TlsKey read_token_key(std::string_view purpose, const std::string& path);
 
+// Returns the identity of the token that `text` denotes, which is the token, its identity or the path
+// of its secret file. Blocks. Throws Failure otherwise, without repeating `text`.
+std::string identify_token(std::string_view purpose, const std::string& text);
+
 // Returns the SHA-256 digest of a secret, which suffices to verify it.
 std::string digest_secret(std::string_view secret);
 

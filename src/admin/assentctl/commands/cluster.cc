@@ -60,7 +60,7 @@ struct IssueToken : ClusterCommand {
             .excludes("--secret-file");
         arguments
             .add_text("--revoke TOKEN", revoked,
-                      "revoke a token; the part before the colon suffices")
+                      "revoke a token, given as itself, its name or its secret file")
             .record(should_revoke)
             .excludes("--list")
             .excludes("--secret-file");
@@ -105,15 +105,16 @@ struct IssueToken : ClusterCommand {
         return output;
     }
     Output revoke() const {
+        const std::string identity = net::identify_token("join", revoked);
         bool is_known = false;
         admin::update_agent_state([&](pb::AgentState& state) {
             auto& tokens = *state.mutable_tokens();
-            const auto found = std::ranges::find(tokens, revoked.substr(0, revoked.find(':')),
-                                                 &pb::IssuedToken::identity);
+            const auto found = std::ranges::find(tokens, identity, &pb::IssuedToken::identity);
             if ((is_known = found != tokens.end())) tokens.erase(found);
         });
         return {is_known ? "Revoked the token.\n"
-                         : "Nothing was changed, because this node has no such token.\n",
+                         : "Nothing was changed, because this node has no such token. Only the "
+                           "node that has issued a token can revoke it.\n",
                 {{"changed", is_known}}};
     }
 };
