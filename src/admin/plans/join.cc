@@ -563,12 +563,16 @@ std::pair<pb::IssuedToken, bool> issue_token(const Session& session, const net::
             ExitCode::bad_configuration);
     if (!has_running_agent(find_issuer_address()))
         fail("assent-agent is not running. Run: systemctl enable --now assent-agent");
-    bool is_new = false;
+    bool has_changed = true;
     const pb::AgentState stored = update_agent_state([&](pb::AgentState& state) {
+        const int64_t expires_ms = wall_now_ms() + int64_t(lifetime.count() * 1000);
         auto& tokens = *state.mutable_tokens();
         const auto known = std::ranges::find(tokens, key.identity, &pb::IssuedToken::identity);
-        is_new = known == tokens.end() || known->expires_ms() <= wall_now_ms();
-        if (!is_new) return;
+        if (known != tokens.end() && known->expires_ms() > wall_now_ms()) {
+            has_changed = expires_ms < known->expires_ms();
+            if (has_changed) known->set_expires_ms(expires_ms);
+            return;
+        }
         if (known != tokens.end())
             tokens.erase(known);
         else if (tokens.size() >= kMaxTokens)
@@ -576,9 +580,10 @@ std::pair<pb::IssuedToken, bool> issue_token(const Session& session, const net::
         pb::IssuedToken& token = *tokens.Add();
         token.set_identity(key.identity);
         token.set_secret(key.secret);
-        token.set_expires_ms(wall_now_ms() + int64_t(lifetime.count() * 1000));
+        token.set_expires_ms(expires_ms);
     });
-    return {*std::ranges::find(stored.tokens(), key.identity, &pb::IssuedToken::identity), is_new};
+    return {*std::ranges::find(stored.tokens(), key.identity, &pb::IssuedToken::identity),
+            has_changed};
 }
 
 SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {

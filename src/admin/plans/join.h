@@ -38,8 +38,8 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
 Outcome create_cluster(const Session& session, const Consent& consent,
                        const CreateOptions& options);
 
-// Makes this host accept `key` as a join token. Returns the stored token, and whether it is new.
-// A token that is still valid stays unchanged, so that a repetition does not extend its life.
+// Makes this host accept `key` as a join token. Returns the stored token, and whether it has
+// changed. A repetition can shorten the life of a valid token, but never extends it.
 std::pair<pb::IssuedToken, bool> issue_token(const Session& session, const net::TlsKey& key,
                                              Seconds lifetime);
 // Returns the address with which other hosts reach this node's agent.

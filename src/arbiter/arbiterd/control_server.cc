@@ -129,11 +129,11 @@ pb::ArbiterControlReply ControlServer::execute_request(const pb::ArbiterControl&
 }
 
 pb::ArbiterControlReply ControlServer::add_token(const pb::ArbiterToken& token) {
-    const Result<bool> is_new = store_.add_token(token);
-    if (!is_new) return make_error_reply(EXIT_FAILURE, is_new.error());
-    if (*is_new) ASSENT_NOTICE("added the token {}", token.identity());
+    const Result<bool> has_changed = store_.add_token(token);
+    if (!has_changed) return make_error_reply(EXIT_FAILURE, has_changed.error());
+    if (*has_changed) ASSENT_NOTICE("stored the token {}", token.identity());
     pb::ArbiterControlReply reply;
-    reply.set_has_changed(*is_new);
+    reply.set_has_changed(*has_changed);
     const pb::ArbiterToken* stored = store_.find_token(token.identity());
     (*reply.add_tokens() = stored ? *stored : token).clear_secret();
     return reply;

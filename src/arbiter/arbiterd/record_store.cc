@@ -160,7 +160,16 @@ const pb::ArbiterToken* RecordStore::find_token(const std::string& identity) con
 }
 
 Result<bool> RecordStore::add_token(const pb::ArbiterToken& token) {
-    if (find_token(token.identity())) return false;
+    if (find_token(token.identity())) {
+        pb::ArbiterToken& known = tokens_.at(token.identity());
+        if (known.expires_ms() <= token.expires_ms() &&
+            known.remaining_uses() <= token.remaining_uses())
+            return false;
+        known.set_expires_ms(std::min(known.expires_ms(), token.expires_ms()));
+        known.set_remaining_uses(std::min(known.remaining_uses(), token.remaining_uses()));
+        are_tokens_changed_ = true;
+        return true;
+    }
     std::erase_if(tokens_, [this](const auto& entry) { return !find_token(entry.first); });
     if (tokens_.size() >= limits_.tokens)
         return Error{

@@ -59,8 +59,8 @@ class RecordStore {
     std::vector<pb::ArbiterToken> list_tokens() const;
     // Returns null if the token is unknown or has expired. Any change invalidates the pointer.
     const pb::ArbiterToken* find_token(const std::string& identity) const;
-    // Returns false and changes nothing if a valid token has that identity, so that a repetition
-    // extends neither its life nor its uses. Returns an error if the token limit is reached.
+    // Returns whether anything has changed. A repetition can reduce the life and the uses of a valid
+    // token, but never extends them. Returns an error if the token limit is reached.
     Result<bool> add_token(const pb::ArbiterToken& token);
     // Returns whether the token was valid.
     bool revoke_token(const std::string& identity);

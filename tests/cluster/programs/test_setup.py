@@ -320,6 +320,8 @@ def test_chosen_secret_must_be_strong_and_private_and_expires_or_is_revoked():
         assert all(3000 < token["expires_ms"] / 1000 - time.time() <= 3600 for token in tokens)
         repeated = offer(*file.split(), "--ttl", "7200")
         assert repeated == tuple({**token, "changed": False} for token in tokens)
+        for token in offer(*file.split(), "--ttl", "600"):
+            assert token["changed"] and token["expires_ms"] / 1000 - time.time() <= 600
         assert "nothing was revoked" in operator.ctl(alpha, "cluster token --revoke typo", 64)
         assert arbiter.ctl("token", "--revoke", "typo", check=False).returncode == 64
         assert all(token["changed"] for token in offer("--revoke", "/run/secret"))

@@ -90,9 +90,9 @@ struct IssueToken : ClusterCommand {
     Output issue(const admin::Session& session) const {
         const net::TlsKey key =
             has_file ? net::read_token_key("join", secret_file) : net::generate_token_key("join");
-        const auto [token, is_new] = issue_token(session, key, admin::Seconds(ttl_s));
+        const auto [token, has_changed] = issue_token(session, key, admin::Seconds(ttl_s));
         Output output = describe(token);
-        output.json["changed"] = is_new;
+        output.json["changed"] = has_changed;
         if (has_file) return output;
         output.text = net::format_key_line(key) + "@" + admin::find_issuer_address();
         output.json["token"] = output.text;
