@@ -304,11 +304,16 @@ Connection connect_to_arbiter(const std::string& address, const net::TlsKey& key
 // Throws Failure if the arbiter is unreachable.
 bool has_cluster_key(const Session& session, const std::string& address) {
     Connection connection = connect_to_arbiter(address, parse_token(read_arbiter_key(session)).key);
+    const TimePoint deadline = deadline_after(Seconds(10));
     try {
-        connection.finish_handshake(deadline_after(Seconds(10)));
+        connection.finish_handshake(deadline);
         return true;
     } catch (const Failure&) {
-        return false;
+        if (Clock::now() < deadline) return false;
+        fail(
+            fmt::format("the arbiter {} accepts connections, but does not respond. Check "
+                        "assent-arbiterd on that host",
+                        address));
     }
 }
 

@@ -336,6 +336,9 @@ def test_enrolled_site_does_not_send_its_key_to_another_holder_of_the_secret():
         arbiter.ctl("token", "--secret-file", "/run/secret", "--uses", "2")
         add = f"arbiter add {arbiter.address} --secret-file /run/secret --yes"
         assert change(operator, alpha, add)
+        arbiter.daemon.pause()
+        assert "does not respond" in operator.ctl(alpha, add, 1)
+        arbiter.daemon.resume()
         arbiter.ctl("remove", "--force", arbiter.status()["clusters"][0]["key"])
         assert "arbiter-lacks-key" in operator.ctl(alpha, add, 107)
         assert not arbiter.status()["clusters"]
