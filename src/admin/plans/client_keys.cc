@@ -182,7 +182,10 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
     if (!values.contains("client_port") && !std::ranges::count(grants, "assent-gateway.keys"))
         summary += "\nTo accept remote clients, run: assentctl config set client_port=5408";
     Outcome outcome{plan, true, summary};
-    report_late_nodes(late, settings::reduces_access(facts.document, document), outcome);
+    // A repetition must not hide that a node has missed the withdrawal of a permission.
+    const bool is_repeated = change.kind == KeyChange::Kind::add && plan.steps.empty();
+    report_late_nodes(late, is_repeated || settings::reduces_access(facts.document, document),
+                      outcome);
     return outcome;
 }
 

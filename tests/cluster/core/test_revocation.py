@@ -223,3 +223,14 @@ def test_key_that_is_added_again_loses_the_permissions_that_are_not_named():
         assert host.ctl(*narrow, "--yes", timeout=30).rc == 0
         assert host.run(*client, "put", "k", "v", check=False).returncode == 77
         assert succeeds(host, client, "get", "k")
+
+
+def test_repetition_does_not_confirm_a_narrowing_that_a_node_has_missed():
+    with Cluster(assent=SETTINGS) as cluster:
+        cluster.start()
+        host = cluster[1]
+        add_client(host, host)
+        cluster[3].daemon.kill()
+        narrow = "key add web --read kv --secret-file /etc/corosync/web.key --yes"
+        for _ in range(2):
+            assert host.ctl(*narrow.split(), timeout=30, limit=90).rc == EXIT_UNCONFIRMED
