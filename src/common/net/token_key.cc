@@ -18,8 +18,6 @@ namespace {
 constexpr size_t kTokenIdentityBytes = 4;
 constexpr size_t kTokenSecretBytes = 16;
 constexpr size_t kMinChosenBytes = 32;
-// 32 random bytes have about 30 different values, and fewer than this practically never.
-constexpr size_t kMinChosenValues = 16;
 constexpr size_t kMaxChosenFileBytes = 1024;
 
 }  // namespace
@@ -36,6 +34,12 @@ TlsKey generate_token_key(std::string_view purpose) {
             generate_secret(kTokenSecretBytes)};
 }
 
+// 32 random bytes have about 30 different values, and practically never fewer than 16.
+bool can_be_random(std::string_view secret) {
+    return 2 * std::set(secret.begin(), secret.end()).size() >=
+           std::min(secret.size(), kMinChosenBytes);
+}
+
 // The strength matters because anyone who records a handshake can test guesses offline.
 TlsKey read_token_key(std::string_view purpose, const std::string& path) {
     const auto reject = [](const std::string& message) {
@@ -48,8 +52,7 @@ TlsKey read_token_key(std::string_view purpose, const std::string& path) {
         throw reject(fmt::format("the secret file {0} is world-readable. Run: chmod o= {0}", path));
     const std::string digits = (*text)->substr(0, (*text)->find_last_not_of(" \r\n") + 1);
     const std::string secret = decode_hex(digits).value_or("");
-    if (secret.size() < kMinChosenBytes ||
-        std::set(secret.begin(), secret.end()).size() < kMinChosenValues)
+    if (secret.size() < kMinChosenBytes || !can_be_random(secret))
         throw reject(
             fmt::format("the secret in {} is too weak: expected at least {} random "
                         "hexadecimal digits. Create it with 'openssl rand -hex {}'",

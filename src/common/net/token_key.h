@@ -15,6 +15,9 @@ inline constexpr double kTokenLifetimeS = 3600, kMaxTokenLifetimeS = 365 * 86400
 // Returns `size` random bytes that are suitable as a long-term key.
 std::string generate_secret(size_t size);
 
+// Returns false if `secret` has so few different bytes that it was certainly not chosen at random.
+bool can_be_random(std::string_view secret);
+
 // Returns a new key whose identity consists of `purpose`, a hyphen and random digits.
 TlsKey generate_token_key(std::string_view purpose);
 

@@ -220,9 +220,12 @@ def test_key_that_is_added_again_loses_the_permissions_that_are_not_named():
         assert succeeds(host, client, "put", "k", "v")
         narrow = ("key", "add", "web", "--read", "kv", "--secret-file", "/etc/corosync/web.key")
         assert host.ctl(*narrow, timeout=30).rc == 64
-        assert host.ctl(*narrow, "--yes", timeout=30).rc == 0
+        result = host.ctl(*narrow, "--yes", timeout=30)
+        assert result.rc == 0 and "key" not in result.json
         assert host.run(*client, "put", "k", "v", check=False).returncode == 77
         assert succeeds(host, client, "get", "k")
+        host.write_secret("web.key", b"other:" + b"00" * 32)
+        assert host.ctl("key", "add", "other", *narrow[3:]).rc == 65
 
 
 def test_repetition_does_not_confirm_a_narrowing_that_a_node_has_missed():

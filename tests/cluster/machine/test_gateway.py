@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import pathlib
+import secrets
 import shutil
 import socket
 import subprocess
@@ -18,7 +19,7 @@ from assentcluster.build import PROGRAMS
 from assentcluster.installation import NOBODY
 from assentcluster.tenants import DEADLINE_S, Tenants, start_tenants
 
-KEYS = {"alice": "a1" * 16, "bob": "b2" * 16}
+KEYS = {name: secrets.token_hex(16) for name in ("alice", "bob")}
 URL = "http://127.0.0.1:5411/v1/kv/"
 ORDER = {
     "id": "12345678-1234-5678-1234-567812345678",

@@ -257,10 +257,18 @@ struct ChangeKey : ClusterCommand {
                 admin::fail(keys ? file + " must contain exactly one key" : keys.error(),
                             ExitCode::bad_data);
             change.secret = keys->front().secret;
+            if (!net::can_be_random(change.secret))
+                admin::fail(
+                    fmt::format(
+                        "the secret in {} is too weak. Create it with 'openssl rand -hex 32'",
+                        file),
+                    ExitCode::bad_data);
         }
         std::string line;
         Output output = format_outcome(change_key(context.session, consent, change, line));
         if (line.empty()) return output;
+        output.json["identity"] = line.substr(0, line.find(':'));
+        if (!file.empty()) return output;
         output.notes = std::exchange(output.text, line + "\n");
         output.json["key"] = line;
         return output;
