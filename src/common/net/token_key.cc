@@ -48,8 +48,10 @@ TlsKey read_token_key(std::string_view purpose, const std::string& path) {
     const auto text = read_file(path, kMaxChosenFileBytes);
     if (!text) throw reject(text.error());
     if (!*text) throw reject(fmt::format("the secret file {} does not exist", path));
-    if (struct stat status{}; ::stat(path.c_str(), &status) != 0 || (status.st_mode & S_IROTH))
-        throw reject(fmt::format("the secret file {0} is world-readable. Run: chmod o= {0}", path));
+    if (struct stat status{};
+        ::stat(path.c_str(), &status) != 0 || (status.st_mode & (S_IROTH | S_IWOTH)))
+        throw reject(fmt::format(
+            "the secret file {0} is world-readable or world-writable. Run: chmod o= {0}", path));
     const std::string digits = (*text)->substr(0, (*text)->find_last_not_of(" \r\n") + 1);
     const std::string secret = decode_hex(digits).value_or("");
     if (secret.size() < kMinChosenBytes || !can_be_random(secret))
