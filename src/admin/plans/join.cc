@@ -454,6 +454,13 @@ SetupPlan plan_creation(const HostFacts& host, const pb::NodeIntent& node, const
                         fmt::format("this node already belongs to the cluster {}. "
                                     "Use 'assentctl cluster leave' to reuse the host",
                                     name));
+        else if (const Nodelist nodes = list_nodes(host.corosync_conf);
+                 !nodes.empty() && std::ranges::none_of(nodes, [&](const auto& entry) {
+                     return matches_options(entry, options);
+                 }))
+            plan.refuse(
+                kAlreadyMember,
+                "this host is already a node, whose name and addresses this command cannot change");
         if (host.state.phase() == pb::AgentState::FINISHED) return plan;
     } else {
         // The settings of a backup must not bring revoked keys back into a cluster.

@@ -273,6 +273,7 @@ def test_pair_is_set_up_with_chosen_secrets_and_a_repetition_changes_nothing():
             assert [change(operator, host, command) for _ in "12"] == [True, False], command
 
         change_once(alpha, "cluster create")
+        assert "cannot change" in operator.ctl(alpha, "cluster create --name other", 108)
         change_once(alpha, f"cluster token {file}")
         assert "no-token" in operator.ctl(beta, join, 77)
         change_once(beta, f"{join} {file}")
