@@ -703,9 +703,9 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
         fail("this host has issued the token. Run the command on the new node", ExitCode::usage);
     const Fd lock = lock_installation(session);
     const bool is_member = has_joined(token.host, options);
-    const Outcome unchanged{{},
-                            !consent.is_dry_run,
-                            "Nothing was changed, because this host has already joined."};
+    Outcome unchanged{{},
+                      !consent.is_dry_run,
+                      "Nothing was changed, because this host has already joined."};
     if (is_member && !options.replaces_node) return unchanged;
     if (!token.is_given())
         throw Refused(
@@ -714,7 +714,10 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
               "cluster"}});
     const net::TlsKey key = token.read_key("join");
     // A host replaces its data only once for each token.
-    if (is_member && read_agent_state().command() == key.identity) return unchanged;
+    if (is_member && read_agent_state().command() == key.identity) {
+        unchanged.summary += " To replace its data, use a new token.";
+        return unchanged;
+    }
     const pb::AgentState state = update_agent_state([](pb::AgentState& next) {
         if (next.host_secret().empty())
             next.set_host_secret(net::generate_secret(net::kProofBytes));
