@@ -35,7 +35,8 @@ void CommandCollector::start_host_queries(const std::string& state_directory) {
     // Some hosts have no journal.
     start("syslog.txt",
           {"sh", "-c",
-           "grep -shE ' (assentd|assent-(agent|arbiterd|etcd)|corosync|pacemaker[-a-z]*|sbd)\\[' "
+           "grep -shE ' "
+           "(assent(d|ctl|-agent|-arbiterd|-etcd)|corosync|pacemaker[-a-z]*|sbd|systemd)\\[' "
            "/var/log/syslog /var/log/messages | tail -n 20000"});
 }
 
