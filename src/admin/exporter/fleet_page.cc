@@ -134,7 +134,8 @@ bool is_isolated(const FleetSample& fleet) {
         ++known;
         dark += site.state() == pb::Site::DARK;
     }
-    return dark > 1 && 2 * dark > known;
+    // A few sites can fail by coincidence, and each of them then needs its own alert.
+    return dark == known ? dark > 1 : dark > 10 && 2 * dark > known;
 }
 
 std::string render_fleet_page(const FleetSample& fleet, const std::string& state, bool is_node) {
