@@ -132,3 +132,32 @@ tests:
         eval_time: 70m
         exp_samples:
           - {labels: '{alertname="AssentExporterDown",job="assent",instance="a",severity="warning"}', value: 1}
+
+  - name: an arbiter that has lost its state fires once
+    interval: 1m
+    input_series:
+      - {series: 'assent_fleet_can_store{instance="a"}', values: 1x70}
+      - {series: 'assent_fleet_can_store{instance="new"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="mail",site="1",state="healthy"}', values: 1x5 stale}
+      - {series: 'assent_finding{instance="mail1",cluster="mail",id="arbiter-lacks-key",severity="warning"}', values: _x6 1x64}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="AssentArbiterLostSites",instance="a",severity="critical"}', value: 1}
+
+  - name: a cut cable and a lost uplink fire once each
+    interval: 1m
+    input_series:
+      - {series: 'assent_finding{instance="mail1",cluster="mail",id="node-missing",severity="warning"}', values: 1x70}
+      - {series: 'assent_finding{instance="mail2",cluster="mail",id="no-writes",severity="outage"}', values: 1x70}
+      - {series: 'assent_finding{instance="wiki1",cluster="wiki",id="node-missing",severity="warning"}', values: 1x70}
+      - {series: 'assent_finding{instance="shop1",cluster="shop",id="arbiter-missing",severity="warning"}', values: 1x70}
+      - {series: 'assent_site_state{instance="a",cluster="shop",site="1",state="dark"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="AssentOutage",cluster="mail",id="no-writes",severity="critical"}', value: 1}
+          - {labels: '{alertname="AssentWarning",cluster="wiki",id="node-missing",severity="warning"}', value: 1}
+          - {labels: '{alertname="AssentSiteDark",cluster="shop",site="1",severity="critical"}', value: 1}

@@ -4,10 +4,17 @@ groups:
   # A finding raises one alert per cluster, regardless of how many nodes and arbiters report it.
   - name: assent
     rules:
+      # An arbiter that has lost its state lists fewer sites, but has no other symptom.
+      - record: assent:sites
+        expr: >-
+          count by (job, instance) (assent_site_state)
+          or 0 * count by (job, instance) (assent_fleet_can_store == 1)
+      - record: assent:reset_arbiter
+        expr: 2 * assent:sites < max_over_time(assent:sites[1d])
       # The arbiters that have an alert of their own, which explains the findings of their sites.
       - record: assent:failed_arbiter
         expr: >-
-          assent_fleet_can_store == 0 or assent_fleet_isolated == 1
+          assent_fleet_can_store == 0 or assent_fleet_isolated == 1 or assent:reset_arbiter
           or last_over_time(assent_fleet_up[1d]) and on (job, instance) up == 0
       # The findings of the scraped nodes, and those that only an arbiter can show, as behind NAT.
       - record: assent:finding
@@ -15,6 +22,14 @@ groups:
           count by (job, cluster, id, severity) (assent_finding)
           or count by (cluster, site, id, severity)
           (assent_site_finding unless on (cluster, id) assent_finding)
+      # The findings whose cause raises another alert.
+      - record: assent:explained_finding
+        expr: >-
+          assent:finding{id=~"arbiter-(missing|disk|lacks-key)"} and on () assent:failed_arbiter
+          or assent:finding{id="arbiter-missing",site=""}
+          and on (cluster) assent_site_state{state="dark"}
+          or assent:finding{id=~"node-missing|no-corosync"}
+          and on (job, cluster, site) assent:finding{id="no-writes"}
       - alert: AssentOutage
         expr: count without (severity) (assent:finding{severity="outage"})
         for: 30s
@@ -33,8 +48,7 @@ groups:
         expr: >-
           count without (severity) (assent:finding{severity="warning"})
           unless ignoring (severity) assent:finding{severity=~"outage|danger"}
-          unless ignoring (severity)
-          (assent:finding{id=~"arbiter-(missing|disk)"} and on () assent:failed_arbiter)
+          unless ignoring (severity) assent:explained_finding
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -44,8 +58,7 @@ groups:
         expr: >-
           count without (severity) (assent:finding{severity="advice"})
           unless ignoring (severity) assent:finding{severity!="advice"}
-          unless ignoring (severity)
-          (assent:finding{id=~"arbiter-(missing|disk)"} and on () assent:failed_arbiter)
+          unless ignoring (severity) assent:explained_finding
         for: 1h
         labels: {severity: info}
         annotations:
@@ -96,6 +109,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: most sites of the arbiter are dark"
           description: "Check the uplink of that host. Its page lists the dark sites."
+      - alert: AssentArbiterLostSites
+        expr: count by (job, instance) (assent:reset_arbiter)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the arbiter has lost most of its sites"
+          description: "Unless you have removed them, repeat 'assentctl arbiter add' at each site."
       - alert: AssentSiteDark
         expr: >-
           count by (cluster, site)
