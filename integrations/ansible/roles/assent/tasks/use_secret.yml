@@ -1,11 +1,13 @@
-# Runs assent_work. If it needs a token, assent_issuer accepts the secret for just that command.
+# Runs assent_work with the secret. If assent_issuer does not accept the secret, it accepts it for
+# just one more attempt. A secret that an operator has made valid keeps its limits.
 - ansible.builtin.import_tasks: run.yml
   vars:
-    assent_step: "{{ assent_purpose }}, unless that needs the secret"
+    assent_step: "{{ assent_purpose }}, unless the secret must be accepted first"
     assent_command: "{{ assent_work }}"
+    assent_secret: "{{ assent_token_secret }}"
     assent_may_need_token: true
 
-- name: Remember whether the secret is needed
+- name: Remember whether the secret must be accepted
   ansible.builtin.set_fact:
     assent_is_pending: "{{ assent_result.rc != 0 }}"
     assent_token_id: ""

@@ -21,5 +21,4 @@ assent_with_secret:
 
 # These variables describe the latest command of run.yml.
 assent_output: "{{ assent_result.stdout | default('{}', true) | from_json }}"
-assent_needs_token: >-
-  {{ assent_output.error.checks | default([]) | map(attribute='name') | list == ['no-token'] }}
+assent_needs_token: "{{ assent_result.rc | default(1) == 77 }}"
