@@ -12,12 +12,28 @@
 # A second cluster must not be created while the node that has the data is unreachable.
 - ansible.builtin.import_tasks: require_site.yml
 
-- ansible.builtin.import_tasks: run.yml
-  vars:
-    assent_step: Create the cluster
-    assent_command: >-
-      {{ assent_ctl + ['cluster', 'create', assent_site, '--address', assent_address] }}
+- name: Create the cluster
   when: inventory_hostname == assent_leader and not assent_has_joined
+  block:
+    - ansible.builtin.import_tasks: run.yml
+      vars:
+        assent_step: List the arbiter's sites
+        assent_target: "{{ assent_arbiter }}"
+        assent_command: "{{ assent_arbiterctl + ['status'] }}"
+
+    - name: Require that the site is new
+      ansible.builtin.assert:
+        that: assent_site not in assent_output.sites | map(attribute='name')
+        fail_msg: >-
+          The arbiter knows the site {{ assent_site }}, but both nodes have lost its data. Restore a
+          backup, or start empty after 'assent-arbiterctl remove'.
+        quiet: true
+
+    - ansible.builtin.import_tasks: run.yml
+      vars:
+        assent_step: Create the cluster
+        assent_command: >-
+          {{ assent_ctl + ['cluster', 'create', assent_site, '--address', assent_address] }}
 
 - name: Join the cluster
   ansible.builtin.include_tasks: use_secret.yml
