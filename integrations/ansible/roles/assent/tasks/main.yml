@@ -1,3 +1,21 @@
+- name: Refuse the check mode, which would omit most changes
+  ansible.builtin.assert:
+    that: not ansible_check_mode
+    fail_msg: The role does not support --check.
+    quiet: true
+
+- name: Require settings in the syntax of assentctl
+  ansible.builtin.assert:
+    that: values | map('type_debug') | intersect(['bool', 'list', 'dict', 'NoneType']) | length == 0
+    fail_msg: >-
+      A setting is not a string or a number. Quote words such as "on", and write a list as one
+      string with spaces.
+    quiet: true
+  vars:
+    values: >-
+      {{ ([assent_settings] + assent_groups.values() | list) | map('dict2items') | flatten(1)
+         | map(attribute='value') | list }}
+
 - name: Install or upgrade the packages
   ansible.builtin.import_tasks: packages.yml
 
