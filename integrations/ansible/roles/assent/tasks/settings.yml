@@ -1,3 +1,10 @@
+- name: Revoke keys
+  ansible.builtin.include_tasks: run.yml
+  vars:
+    assent_step: Revoke the key {{ item }}
+    assent_command: "{{ assent_ctl + ['key', 'revoke', '--yes', item] }}"
+  loop: "{{ assent_revoked_keys }}"
+
 - name: Add the groups
   ansible.builtin.include_tasks: run.yml
   vars:
@@ -15,12 +22,10 @@
       }}
   when: assent_settings | length > 0
 
-- name: Revoke keys
-  ansible.builtin.include_tasks: run.yml
-  vars:
-    assent_step: Revoke the key {{ item }}
-    assent_command: "{{ assent_ctl + ['key', 'revoke', '--yes', item] }}"
-  loop: "{{ assent_revoked_keys }}"
+- name: Show whether the nodes must restart
+  ansible.builtin.debug:
+    msg: "{{ assent_output.summary }}"
+  when: assent_settings | length > 0 and assent_result is changed
 
 # The loop has only the names, because Ansible prints each item.
 - name: Add the keys
