@@ -657,8 +657,11 @@ void add_group_values(Section& values, const std::string& name, Section group_va
         settings::set_list(values, "groups", groups);
         return values.merge(group_values);
     }
-    for (const auto& [key, value] : settings::normalize_settings(group_values)) {
-        if (settings::Values(values).text(key) != value)
+    const Section wanted = settings::normalize_settings(group_values);
+    for (const auto& [key, value] : wanted) {
+        // `key add` may have extended a list of permissions since the group was added.
+        if (!subtract(settings::Values(wanted).list(key), settings::Values(values).list(key))
+                 .empty())
             throw Refused(
                 {{kGroupExists,
                   fmt::format("group {} exists with another value of {}. Choose another name, or "

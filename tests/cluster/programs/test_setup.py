@@ -280,7 +280,9 @@ def test_pair_is_set_up_with_chosen_secrets_and_a_repetition_changes_nothing():
         assert "already used" in operator.ctl(other, f"{join} {file}", 1)
         assert "no-token" in operator.ctl(alpha, add, 77)
         change_once(alpha, f"{add} {file}")
-        change_once(beta, "group add jobs")
+        change_once(beta, "group add jobs read=daemon")
+        operator.ctl(beta, "key add web --read jobs")
+        assert not change(operator, beta, "group add jobs read=daemon")
         assert not change(operator, alpha, "repair bootstrap")
         [token] = alpha.ctl("cluster", "token", "--list").json["tokens"]
         change_once(alpha, f"cluster token --revoke {token['id']}")
