@@ -1240,7 +1240,7 @@ cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assen
  */
 void assent_reply_free(assent_reply_t* reply);
 
-/** The type of a watch event. See assent_watch() and assent_watch_from(). */
+/** The type of a watch event. See assent_watch(). */
 typedef enum {
     /** A confirmed write. */
     ASSENT_WATCH_WRITE = 1,
@@ -1264,10 +1264,7 @@ typedef struct {
     cs_error_t error;
     int32_t exit_code;
     const char* reason;
-    /**
-     * Pass this string to assent_watch_from() to resume after this event. It is empty for
-     * ASSENT_WATCH_ENDED events and for watches started with assent_watch().
-     */
+    /** Pass this string to assent_watch() to resume after this event, unless it is the last. */
     const char* position;
 } assent_watched_t;
 
@@ -1278,10 +1275,15 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
 /**
  * @brief Receive every confirmed write.
  *
- * Reports every confirmed write starting at index `from`, including future writes. If `from` is 0,
- * the watch starts with the next write. Each write is reported exactly once and in index order,
- * even if the daemon restarts. A slow watcher does not delay other clients, because the daemon
- * sends more writes only after the earlier ones have been dispatched.
+ * Reports every confirmed write from `position` on, including future writes. Each write is reported
+ * exactly once and in index order, even if the daemon restarts. A slow watcher does not delay other
+ * clients, because the daemon sends more writes only after the earlier ones have been dispatched.
+ * `position` is one of the following:
+ *
+ * - NULL, to start with the next write.
+ * - The first index to report, in decimal.
+ * - The `position` field of an earlier event, to resume after that event. This is an opaque string
+ *   that fits into `ASSENT_POSITION_SIZE` bytes, and is valid on every node.
  *
  * To follow the keys of a key-value store, use assent_watch_keys() instead, because a confirmed
  * write changes nothing if its comparison fails.
@@ -1312,14 +1314,10 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  *   details, see the `reason` field and the daemon's log.
  *
  * The history changes when the cluster is restored from a backup or bootstrapped again. Confirmed
- * writes can then be lost, and their indexes are reused. The library remembers the ledger's digest
- * at the current position of the watch, and the daemon checks that digest whenever the watch
- * reconnects. If it does not match, the watch ends with a reason that begins with "the history
- * changed".
- *
- * The index that you pass as `from` does not include a digest. If your program stores an index and
- * starts a new watch from it later, a restore in the meantime is not detected. Use
- * assent_watch_from() in such a program.
+ * writes can then be lost, and their indexes are reused. It also counts as changed if a write that
+ * the watch has reported is cancelled, or a cancelled write is confirmed. The daemon checks the
+ * position whenever the watch starts or reconnects. An index alone cannot be checked, so a program
+ * that resumes after its own restart should save the position instead.
  *
  * @par Example
  * @code
@@ -1337,54 +1335,24 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  *
  * int watch_all(assent_handle_t handle, uint64_t *watch)
  * {
- *     return assent_watch(handle, 1, watched, NULL, watch) == CS_OK ? 0 : -1;
+ *     return assent_watch(handle, "1", watched, NULL, watch) == CS_OK ? 0 : -1;
  * }
  * @endcode
  *
  * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `watched` or `watch` is NULL.
+ * @retval CS_ERR_INVALID_PARAM `watched` or `watch` is NULL, or `position` is invalid.
  * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 64 watches.
  * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
-cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t watched,
+cs_error_t assent_watch(assent_handle_t handle, const char* position, assent_watch_fn_t watched,
                         void* user, uint64_t* watch);
-
-/**
- * @brief Start or resume a watch at a saved position.
- *
- * Works like assent_watch(), but also detects whether the history changed between two runs of your
- * program. `position` is one of the following:
- *
- * - NULL, to start with the next write.
- * - The first index to report, in decimal.
- * - The `position` field of an earlier event, to resume after that event.
- *
- * Every event of such a watch except `ASSENT_WATCH_ENDED` has a position. The position is an opaque
- * string of at most 140 letters, digits and hyphens, and is valid on every node. Copy it before the
- * callback returns.
- *
- * If the history has changed since the event, the resumed watch ends with `CS_ERR_NOT_EXIST`. The
- * history also counts as changed if the outcome of a write differs from what the watch saw: a write
- * that it reported has been cancelled, or a write that was cancelled has been confirmed. The check
- * might also cover a few entries that directly followed the event.
- *
- * `flags` must be 0.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_INVALID_PARAM `watched` or `watch` is NULL, or `position` or `flags` is invalid.
- * @retval CS_ERR_TRY_AGAIN The handle already has the maximum of 64 watches.
- * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint32_t flags,
-                             assent_watch_fn_t watched, void* user, uint64_t* watch);
 
 /**
  * @brief Stop a watch.
  *
- * Stops a watch that was started with assent_watch(), assent_watch_from() or assent_watch_keys().
- * Its callback is not called again.
+ * Stops a watch that was started with assent_watch() or assent_watch_keys(). Its callback is not
+ * called again.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST The watch does not exist or has already ended.

@@ -677,7 +677,7 @@ def _load() -> ctypes.CDLL:
         "identity": [h, c_uint32, _ReplyFn, c_void_p],
         "read": [h, c_int, c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "outcome": [h, POINTER(_WriteId), c_uint32, _ReplyFn, c_void_p],
-        "watch_from": [h, c_char_p, c_uint32, _WatchFn, c_void_p, POINTER(c_uint64)],
+        "watch": [h, c_char_p, _WatchFn, c_void_p, POINTER(c_uint64)],
         "unwatch": [h, c_uint64],
         "application_attach": [h, c_char_p, c_uint64, POINTER(_Cluster)],
         "application_detach": [h],
@@ -1213,8 +1213,8 @@ class Client(_Handle):
         try:
             while True:
                 if not queue.watch.value and queue.events.empty():
-                    start = queue.position.encode(), 0, self._watched, number, byref(queue.watch)
-                    _check(_library().assent_watch_from(self._handle, *start))
+                    start = queue.position.encode(), self._watched, number, byref(queue.watch)
+                    _check(_library().assent_watch(self._handle, *start))
                 event = await queue.events.get()
                 if isinstance(event, LibraryError):
                     raise event

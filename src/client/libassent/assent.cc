@@ -454,26 +454,16 @@ cs_error_t assent_outcome_wait(assent_handle_t handle, const assent_write_id_t* 
 
 void assent_reply_free(assent_reply_t* reply) { std::free(reply); }
 
-cs_error_t assent_watch(assent_handle_t handle, uint64_t from, assent_watch_fn_t watched,
+cs_error_t assent_watch(assent_handle_t handle, const char* position, assent_watch_fn_t watched,
                         void* user, uint64_t* watch) {
     return with_handle(handle, [&](Handle& self) {
         if (!watched || !watch)
             return invalid_argument("the 'watched' or 'watch' argument is NULL");
-        return self.watch({.position = {.from = from}}, watched, user, *watch);
-    });
-}
-
-cs_error_t assent_watch_from(assent_handle_t handle, const char* position, uint32_t flags,
-                             assent_watch_fn_t watched, void* user, uint64_t* watch) {
-    return with_handle(handle, [&](Handle& self) {
-        if (!watched || !watch)
-            return invalid_argument("the 'watched' or 'watch' argument is NULL");
-        if (flags) return invalid_argument("'flags' contains an unknown flag");
         const auto start = assent::lib::WatchPosition::parse(position ? position : "0");
         if (!start)
             return invalid_argument(
                 "invalid position: expected an index or the position of a watch event");
-        return self.watch({.position = *start, .reports_positions = true}, watched, user, *watch);
+        return self.watch({.position = *start}, watched, user, *watch);
     });
 }
 

@@ -36,7 +36,6 @@ uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void*
     if (table_.size() >= kMaxWatches) return 0;
     Watch& watch = table_[++last_watch_id_];
     watch.position = start.position;
-    watch.reports_positions = start.reports_positions;
     watch.fn = fn;
     watch.user = user;
     watch.on_change = start.on_change;
@@ -168,10 +167,6 @@ void Subscriptions::on_watched(const pb::Watched& batch) {
     report_progress(it->first, watch, batch.upto());
 }
 
-std::string Subscriptions::position_text(const Watch& watch) {
-    return watch.reports_positions ? watch.position.to_text() : std::string();
-}
-
 // Skips the changes that were queued before the watch was resumed.
 void Subscriptions::queue_key_changes(Watch& watch, const pb::Watched& batch) {
     WatchPosition& position = watch.position;
@@ -207,7 +202,8 @@ void Subscriptions::report_write(uint64_t id, const Watch& watch, const pb::Watc
         event.run = [write, listener = watch.on_write] { listener(write); };
         return events_.push(std::move(event));
     }
-    event.run = [this, write, position = position_text(watch), fn = watch.fn, user = watch.user] {
+    event.run = [this, write, position = watch.position.to_text(), fn = watch.fn,
+                 user = watch.user] {
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_WRITE);
         notification.index = write.index();
         notification.epoch = write.epoch();
@@ -235,7 +231,8 @@ void Subscriptions::report_progress(uint64_t id, const Watch& watch, uint64_t up
         acknowledge(it->second, request, upto);
         return true;
     };
-    event.run = [this, upto, position = position_text(watch), fn = watch.fn, user = watch.user] {
+    event.run = [this, upto, position = watch.position.to_text(), fn = watch.fn,
+                 user = watch.user] {
         assent_watched_t notification = make_watch_event(ASSENT_WATCH_PROGRESS);
         notification.index = upto;
         notification.position = position.c_str();

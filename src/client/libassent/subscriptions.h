@@ -14,7 +14,6 @@ namespace assent::lib {
 
 struct WatchStart {
     WatchPosition position;
-    bool reports_positions = false;
     // Optional. Receives each element of Watched.changes, in index order among the writes.
     std::function<void(const pb::MemberTable&)> on_change{};
     // Optional. Receives each write instead of the watch's callback.
@@ -81,7 +80,6 @@ class Subscriptions {
     struct Watch {
         // The position just after the last event that has been queued.
         WatchPosition position;
-        bool reports_positions = false;
         std::optional<KeyWatch> keys;
         // The ID of the watch request in the current session, or 0.
         uint64_t request = 0;
@@ -101,7 +99,6 @@ class Subscriptions {
     void report_change(uint64_t id, Watch& watch, const pb::MemberTable& change);
     void queue_key_changes(Watch& watch, const pb::Watched& batch);
     void acknowledge(const Watch& watch, uint64_t request, uint64_t upto);
-    static std::string position_text(const Watch& watch);
     void report_progress(uint64_t id, const Watch& watch, uint64_t upto);
     void report_end(uint64_t id, Watch& watch, const pb::Reply& reply);
 

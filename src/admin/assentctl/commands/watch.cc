@@ -59,9 +59,8 @@ struct Watch : Command {
         const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
             static_cast<Watch*>(self)->handle_raw_event(*event);
         };
-        const uint64_t watch = is_raw
-                                   ? client.watches.add({start, prints_positions}, callback, this)
-                                   : client.watches.add_key_watch(prefix, start, nullptr);
+        const uint64_t watch = is_raw ? client.watches.add({start}, callback, this)
+                                      : client.watches.add_key_watch(prefix, start, nullptr);
         client.run(deadline, [&] {
             if (!is_raw) {
                 take_changes(client.watches, watch);
@@ -94,7 +93,7 @@ struct Watch : Command {
         if (event.event == ASSENT_WATCH_WRITE)
             add_line(format_raw_write(event.index,
                                       {static_cast<const char*>(event.data), event.length},
-                                      {is_json_, event.position}));
+                                      {is_json_, prints_positions ? event.position : ""}));
     }
 
     void add_line(const std::string& line) {

@@ -323,7 +323,7 @@ TEST_F(LibassentClient, ReportsUnknownGroupImmediately) {
     ended = {};
     uint64_t watch = 0;
     const auto seen = [](assent_handle_t, const assent_watched_t* w, void*) { ended = *w; };
-    ASSERT_EQ(assent_watch(handle, 0, seen, nullptr, &watch), CS_OK);
+    ASSERT_EQ(assent_watch(handle, nullptr, seen, nullptr, &watch), CS_OK);
     write("x", 3'600'000);
     Peer peer = daemon.accept(handle);
     (void)peer.receive(handle);

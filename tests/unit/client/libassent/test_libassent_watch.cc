@@ -14,7 +14,7 @@ TEST_F(LibassentClient, WatchReportsWritesInOrder) {
     open();
     uint64_t watch = 0;
     ASSERT_EQ(assent_watch(
-                  handle, 3,
+                  handle, "3",
                   [](assent_handle_t, const assent_watched_t* w, void* user) {
                       static_cast<Seen*>(user)->events.emplace_back(w->event, w->index);
                       static_cast<Seen*>(user)->reason = w->reason;
@@ -68,7 +68,7 @@ TEST_F(LibassentClient, WatchEndsWhenClusterIsBootstrappedAgain) {
         s.upto = w->index;
         s.code = w->exit_code;
     };
-    ASSERT_EQ(assent_watch(handle, 3, note, &seen, &watch), CS_OK);
+    ASSERT_EQ(assent_watch(handle, "3", note, &seen, &watch), CS_OK);
     Peer peer = daemon.client(handle, 11);
     pb::ServerFrame frame;
     frame.mutable_watched()->set_id(peer.request(handle).id());
@@ -139,7 +139,7 @@ TEST_F(LibassentClient, WatchEndsOnlyWithDocumentedCodes) {
     for (const auto& [code, error] : ends) {
         uint64_t watch = 0;
         ASSERT_EQ(assent_watch(
-                      handle, 3,
+                      handle, "3",
                       [](assent_handle_t, const assent_watched_t* w, void* user) {
                           EXPECT_EQ(w->event, ASSENT_WATCH_ENDED);
                           static_cast<std::vector<Ended>*>(user)->emplace_back(w->exit_code,
