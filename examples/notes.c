@@ -129,7 +129,7 @@ int main(int argc, char** argv) {
     path = argv[1];
     load_store();
     if (assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, NULL) != CS_OK ||
-        assent_application_attach(handle, NULL, store.applied, &store.cluster) != CS_OK ||
+        assent_application_attach(handle, store.applied, &store.cluster) != CS_OK ||
         assent_fd_get(handle, &fds[0].fd) != CS_OK)
         errx(1, "cannot attach: %s", assent_error_detail());
     while (assent_dispatch(handle, CS_DISPATCH_ALL) == CS_OK) {

@@ -26,10 +26,10 @@
 #include <unistd.h>
 
 static assent_handle_t handle;
-static const char *path;
+static const char* path;
 /* The connection for writes. Its open transaction contains the prepared write. */
-static sqlite3 *db;
-static sqlite3 *reader; /* sees only what is committed */
+static sqlite3* db;
+static sqlite3* reader; /* sees only what is committed */
 /* The index of the write in the open transaction, or 0 if there is none. */
 static uint64_t open_index;
 /* The number of rows that the write in the open transaction has changed. */
@@ -39,22 +39,22 @@ static int changed_rows;
 static int is_internal;
 static volatile sig_atomic_t should_stop;
 
-static void die(const char *what, const char *reason) {
+static void die(const char* what, const char* reason) {
     fprintf(stderr, "sqlite: %s: %s\n", what, reason);
     exit(1);
 }
 
 /* ---- Only deterministic statements are allowed ---- */
 
-static void refuse_function(sqlite3_context *context, int count, sqlite3_value **values) {
+static void refuse_function(sqlite3_context* context, int count, sqlite3_value** values) {
     (void)count, (void)values;
     sqlite3_result_error(context,
                          "this function is not the same on every node: let the client compute it",
                          -1);
 }
 
-static int authorize(void *user, int action, const char *a, const char *b, const char *c,
-                     const char *d) {
+static int authorize(void* user, int action, const char* a, const char* b, const char* c,
+                     const char* d) {
     (void)user, (void)c, (void)d;
     if (is_internal) return SQLITE_OK;
     if (action == SQLITE_TRANSACTION || action == SQLITE_SAVEPOINT || action == SQLITE_ATTACH ||
@@ -74,15 +74,15 @@ static int authorize(void *user, int action, const char *a, const char *b, const
 
 /* ---- The database ---- */
 
-static void exec_internal(const char *sql) {
-    char *reason = NULL;
+static void exec_internal(const char* sql) {
+    char* reason = NULL;
     is_internal = 1;
     if (sqlite3_exec(db, sql, NULL, NULL, &reason) != SQLITE_OK) die(sql, reason);
     is_internal = 0;
 }
 
-static uint64_t get_meta(const char *name) {
-    sqlite3_stmt *s;
+static uint64_t get_meta(const char* name) {
+    sqlite3_stmt* s;
     uint64_t value = 0;
     if (sqlite3_prepare_v2(reader, "SELECT value FROM assent WHERE name = ?", -1, &s, NULL) !=
         SQLITE_OK)
@@ -93,7 +93,7 @@ static uint64_t get_meta(const char *name) {
     return value;
 }
 
-static void set_meta(const char *name, uint64_t value) {
+static void set_meta(const char* name, uint64_t value) {
     char sql[128];
     snprintf(sql, sizeof sql, "INSERT OR REPLACE INTO assent VALUES ('%s', %lld)", name,
              (long long)value);
@@ -113,12 +113,12 @@ static void sync_directory(void) {
 
 /* Checks the database without changing it. open_database() handles errors other than damage. */
 static int is_database_damaged(void) {
-    sqlite3 *checked = NULL;
-    sqlite3_stmt *s = NULL;
+    sqlite3* checked = NULL;
+    sqlite3_stmt* s = NULL;
     int code = sqlite3_open_v2(path, &checked, SQLITE_OPEN_READONLY, NULL);
     if (code == SQLITE_OK) code = sqlite3_prepare_v2(checked, "PRAGMA integrity_check", -1, &s, 0);
     if (code == SQLITE_OK) code = sqlite3_step(s);
-    if (code == SQLITE_ROW && strcmp((const char *)sqlite3_column_text(s, 0), "ok") != 0)
+    if (code == SQLITE_ROW && strcmp((const char*)sqlite3_column_text(s, 0), "ok") != 0)
         code = SQLITE_CORRUPT;
     sqlite3_finalize(s);
     sqlite3_close(checked);
@@ -148,7 +148,7 @@ static void set_database_aside(void) {
 }
 
 static void open_database(void) {
-    static const char *const nondeterministic[] = {"random",
+    static const char* const nondeterministic[] = {"random",
                                                    "randomblob",
                                                    "date",
                                                    "time",
@@ -195,7 +195,7 @@ static void close_database(void) {
 }
 
 /* Executes the write in a transaction that stays open. Returns NULL or an error message. */
-static const char *try_write(const assent_entry_t *entry) {
+static const char* try_write(const assent_entry_t* entry) {
     static char reason[256];
     char *sql, *error = NULL;
     int before, deferred = 0, high_water;
@@ -226,8 +226,8 @@ static const char *try_write(const assent_entry_t *entry) {
 
 /* ---- Callbacks ---- */
 
-static void on_prepare(assent_handle_t h, const assent_entry_t *entry, void *context) {
-    const char *reason = try_write(entry);
+static void on_prepare(assent_handle_t h, const assent_entry_t* entry, void* context) {
+    const char* reason = try_write(entry);
     (void)context;
     if (reason)
         assent_reject(h, entry->prepare_token, reason);
@@ -235,8 +235,8 @@ static void on_prepare(assent_handle_t h, const assent_entry_t *entry, void *con
         assent_accept(h, entry->prepare_token);
 }
 
-static void on_confirm(assent_handle_t h, const assent_entry_t *entry, void *context) {
-    const char *reason = open_index == entry->index ? NULL : try_write(entry);
+static void on_confirm(assent_handle_t h, const assent_entry_t* entry, void* context) {
+    const char* reason = open_index == entry->index ? NULL : try_write(entry);
     char result[64];
     (void)context;
     /* A majority executed this write on the same data, so this node's database must be damaged. */
@@ -250,22 +250,22 @@ static void on_confirm(assent_handle_t h, const assent_entry_t *entry, void *con
         die("assent_applied", assent_error_detail());
 }
 
-static void on_cancel(assent_handle_t h, uint64_t index, const char *reason, void *context) {
+static void on_cancel(assent_handle_t h, uint64_t index, const char* reason, void* context) {
     (void)h, (void)reason, (void)context;
     if (open_index == index) roll_back();
 }
 
-static void on_withdraw(assent_handle_t h, uint64_t from, void *context) {
+static void on_withdraw(assent_handle_t h, uint64_t from, void* context) {
     (void)h, (void)context;
     if (open_index >= from) roll_back();
 }
 
-static void on_query(assent_handle_t h, uint64_t query, const void *data, size_t length,
-                     void *context) {
+static void on_query(assent_handle_t h, uint64_t query, const void* data, size_t length,
+                     void* context) {
     static char rows[1 << 20];
     size_t used = 0;
     int code, i;
-    sqlite3_stmt *s = NULL;
+    sqlite3_stmt* s = NULL;
     (void)context;
     if (sqlite3_prepare_v2(reader, data, (int)length, &s, NULL) != SQLITE_OK || !s) {
         assent_answer(h, query, s ? "no SQL" : sqlite3_errmsg(reader), NULL, 0);
@@ -273,7 +273,7 @@ static void on_query(assent_handle_t h, uint64_t query, const void *data, size_t
     }
     while ((code = sqlite3_step(s)) == SQLITE_ROW && used < sizeof rows) {
         for (i = 0; i < sqlite3_column_count(s) && used < sizeof rows; ++i) {
-            const char *text = (const char *)sqlite3_column_text(s, i);
+            const char* text = (const char*)sqlite3_column_text(s, i);
             used += (size_t)snprintf(rows + used, sizeof rows - used, "%s%s", i ? "|" : "",
                                      text ? text : "");
         }
@@ -288,8 +288,7 @@ static void on_query(assent_handle_t h, uint64_t query, const void *data, size_t
     sqlite3_finalize(s);
 }
 
-static void on_attached(assent_handle_t h, const assent_application_state_t *state,
-                        void *context) {
+static void on_attached(assent_handle_t h, const assent_application_state_t* state, void* context) {
     (void)h, (void)context;
     fprintf(stderr, "sqlite: %s %s\n",
             state->state == ASSENT_ATTACHED  ? "attached"
@@ -317,10 +316,10 @@ static int copy(int from, int to) {
     return n == 0;
 }
 
-static void on_snapshot_save(assent_handle_t h, uint64_t snapshot, int fd, void *context) {
+static void on_snapshot_save(assent_handle_t h, uint64_t snapshot, int fd, void* context) {
     char name[4096];
-    sqlite3 *to = NULL;
-    sqlite3_backup *backup = NULL;
+    sqlite3* to = NULL;
+    sqlite3_backup* backup = NULL;
     int from = -1, ok;
     (void)context;
     snprintf(name, sizeof name, "%s.save", path);
@@ -338,7 +337,7 @@ static void on_snapshot_save(assent_handle_t h, uint64_t snapshot, int fd, void 
 }
 
 static void on_snapshot_load(assent_handle_t h, uint64_t snapshot, int fd, uint64_t length,
-                             uint64_t index, const assent_cluster_id_t *cluster, void *context) {
+                             uint64_t index, const assent_cluster_id_t* cluster, void* context) {
     char name[4096];
     int to;
     (void)length, (void)context;
@@ -360,9 +359,9 @@ static void on_snapshot_load(assent_handle_t h, uint64_t snapshot, int fd, uint6
 
 /* Lets "assentctl restore" refuse a file that is not a database of this program. */
 static void on_snapshot_test(assent_handle_t h, uint64_t snapshot, int fd, uint64_t length,
-                             void *context) {
+                             void* context) {
     char name[4096];
-    sqlite3 *test = NULL;
+    sqlite3* test = NULL;
     int to, ok;
     (void)length, (void)context;
     snprintf(name, sizeof name, "%s.test", path);
@@ -376,23 +375,23 @@ static void on_snapshot_test(assent_handle_t h, uint64_t snapshot, int fd, uint6
     assent_snapshot_loaded(h, snapshot, ok ? NULL : "the copy cannot be opened as a database");
 }
 
-static uint64_t mix(uint64_t sum, const void *bytes, size_t length) {
-    const unsigned char *at = bytes;
+static uint64_t mix(uint64_t sum, const void* bytes, size_t length) {
+    const unsigned char* at = bytes;
     for (; length > 0; --length) sum = (sum ^ *at++) * 0x100000001b3u;
     return sum;
 }
 
 /* Hashes the rows that a query returns. The file itself is not hashed, because its page layout can
  * differ between nodes. */
-static uint64_t hash_rows(const char *sql, uint64_t sum) {
-    sqlite3_stmt *s;
+static uint64_t hash_rows(const char* sql, uint64_t sum) {
+    sqlite3_stmt* s;
     int i;
     if (sqlite3_prepare_v2(reader, sql, -1, &s, NULL) != SQLITE_OK)
         die(sql, sqlite3_errmsg(reader));
     while (sqlite3_step(s) == SQLITE_ROW) {
         for (i = 0; i < sqlite3_column_count(s); ++i) {
             const int type = sqlite3_column_type(s, i);
-            const void *value = sqlite3_column_blob(s, i);
+            const void* value = sqlite3_column_blob(s, i);
             sum = mix(sum, &type, sizeof type);
             sum = mix(sum, value, value ? (size_t)sqlite3_column_bytes(s, i) : 0);
         }
@@ -401,8 +400,8 @@ static uint64_t hash_rows(const char *sql, uint64_t sum) {
     return sum;
 }
 
-static void on_digest(assent_handle_t h, uint64_t index, void *context) {
-    sqlite3_stmt *s;
+static void on_digest(assent_handle_t h, uint64_t index, void* context) {
+    sqlite3_stmt* s;
     uint64_t sum = hash_rows("SELECT sql FROM sqlite_master WHERE sql IS NOT NULL ORDER BY name",
                              0xcbf29ce484222325u);
     (void)context;
@@ -414,7 +413,7 @@ static void on_digest(assent_handle_t h, uint64_t index, void *context) {
                        "AND name NOT LIKE 'sqlite_%' ORDER BY name",
                        -1, &s, NULL);
     while (sqlite3_step(s) == SQLITE_ROW)
-        sum = hash_rows((const char *)sqlite3_column_text(s, 0), sum);
+        sum = hash_rows((const char*)sqlite3_column_text(s, 0), sum);
     sqlite3_finalize(s);
     assent_digest(h, index, sum);
 }
@@ -426,7 +425,7 @@ static void request_stop(int number) {
     should_stop = 1;
 }
 
-static void serve(assent_model_v1_data_t *model) {
+static void serve(assent_model_v1_data_t* model) {
     struct pollfd p = {-1, POLLIN, 0};
     assent_cluster_id_t cluster;
     signal(SIGTERM, request_stop);
@@ -446,7 +445,7 @@ static void serve(assent_model_v1_data_t *model) {
     model->snapshot_test = on_snapshot_test;
     model->digest = on_digest;
     if (assent_model_initialize(&handle, ASSENT_MODEL_V1, model, NULL) != CS_OK ||
-        assent_application_attach(handle, NULL, get_meta("applied"), &cluster) != CS_OK ||
+        assent_application_attach(handle, get_meta("applied"), &cluster) != CS_OK ||
         assent_fd_get(handle, &p.fd) != CS_OK)
         die("libassent", assent_error_detail());
     while (!should_stop) {
@@ -459,23 +458,22 @@ static void serve(assent_model_v1_data_t *model) {
     exit(0);
 }
 
-static int run_client(const assent_model_v1_data_t *model, int writes, const char *sql) {
-    assent_reply_t *reply = NULL;
+static int run_client(const assent_model_v1_data_t* model, int writes, const char* sql) {
+    assent_reply_t* reply = NULL;
     cs_error_t error = assent_model_initialize(&handle, ASSENT_MODEL_V1, model, NULL);
     if (error == CS_OK)
-        error = writes
-                    ? assent_write_wait(handle, sql, strlen(sql), 0, &reply)
-                    : assent_read_wait(handle, ASSENT_READ_LINEARIZABLE, 0, sql, strlen(sql), 0,
-                                       &reply);
+        error = writes ? assent_write_wait(handle, sql, strlen(sql), 0, &reply)
+                       : assent_read_wait(handle, ASSENT_READ_LINEARIZABLE, 0, sql, strlen(sql), 0,
+                                          &reply);
     if (error == CS_OK)
-        printf("%.*s%s", (int)reply->length, reply->length ? (const char *)reply->data : "",
+        printf("%.*s%s", (int)reply->length, reply->length ? (const char*)reply->data : "",
                writes ? "\n" : "");
     else
         fprintf(stderr, "sqlite: %s\n", reply ? reply->reason : assent_error_detail());
     return error == CS_OK ? 0 : reply ? reply->exit_code : 1;
 }
 
-int main(int argc, char **argv) {
+int main(int argc, char** argv) {
     assent_model_v1_data_t model = {.model = ASSENT_MODEL_V1,
                                     .size = sizeof model,
                                     .group = "sql",

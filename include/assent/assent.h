@@ -1972,9 +1972,9 @@ cs_error_t assent_locks_each(const assent_reply_t* reply,
 /**
  * @brief Attach as a group's application on this node.
  *
- * Attaches the program as the application of `group`, or of the handle's group if `group` is NULL.
- * It stays attached until you call assent_application_detach() or assent_finalize(). The group must
- * be configured with `application: attached`.
+ * Attaches the program as the application of the handle's group. It stays attached until you call
+ * assent_application_detach() or assent_finalize(). The group must be configured with
+ * `application: attached`.
  *
  * `applied` is the index up to which your store is durable, or 0 if the store is empty. `cluster`
  * is the cluster ID that the `attached` callback reported when the store was created. It may be
@@ -2040,15 +2040,15 @@ cs_error_t assent_locks_each(const assent_reply_t* reply,
  * - The `cluster` of the last `assent_application_state_t` is saved together with the data.
  *
  * @retval CS_OK The library has started to attach. The `attached` callback reports the result.
- * @retval CS_ERR_INVALID_PARAM The `prepare`, `confirm` or `query` callback is missing, the group
- *   name is empty or too long, or `applied` is not 0 and no cluster ID was given.
+ * @retval CS_ERR_INVALID_PARAM The `prepare`, `confirm` or `query` callback is missing, or
+ *   `applied` is not 0 and no cluster ID was given.
  * @retval CS_ERR_NOT_SUPPORTED None of the handle's addresses is a Unix socket. An application must
  *   run on the same host as its daemon.
  * @retval CS_ERR_EXIST The handle is already attached.
  * @retval CS_ERR_NO_MEMORY Out of memory. The call had no effect.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
-cs_error_t assent_application_attach(assent_handle_t handle, const char* group, uint64_t applied,
+cs_error_t assent_application_attach(assent_handle_t handle, uint64_t applied,
                                      const assent_cluster_id_t* cluster);
 
 /**

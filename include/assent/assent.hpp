@@ -302,8 +302,8 @@ class Handle {
     // ---- Application role
 
     // Attaches as the group's application. See assent_application_attach(3).
-    void attach(uint64_t applied, const assent_cluster_id_t& cluster, const char* group = nullptr) {
-        check(assent_application_attach(handle_, group, applied, &cluster));
+    void attach(uint64_t applied, const assent_cluster_id_t& cluster) {
+        check(assent_application_attach(handle_, applied, &cluster));
     }
     // Detaches the application. See assent_application_detach(3).
     void detach() { check(assent_application_detach(handle_)); }

@@ -41,7 +41,7 @@ int main(int argc, char** argv) {
     model.address = argv[1];
     model.group = argv[2];
     if (assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, NULL) != CS_OK ||
-        assent_application_attach(handle, NULL, 0, NULL) != CS_OK)
+        assent_application_attach(handle, 0, NULL) != CS_OK)
         die("libassent");
     assent_dispatch(handle, CS_DISPATCH_BLOCKING);
     die("assent_dispatch");

@@ -58,7 +58,7 @@ int main(int argc, char **argv)
 """
 
 START = {
-    True: "assent_application_attach(handle, NULL, 0, NULL)",
+    True: "assent_application_attach(handle, 0, NULL)",
     False: 'assent_write(handle, "end", 3, 0, replied, NULL)',
 }
 DISPATCH = "if (assent_dispatch(handle, CS_DISPATCH_ONE) != CS_OK) return 73;\n"

@@ -679,7 +679,7 @@ def _load() -> ctypes.CDLL:
         "outcome": [h, POINTER(_WriteId), c_uint32, _ReplyFn, c_void_p],
         "watch": [h, c_char_p, _WatchFn, c_void_p, POINTER(c_uint64)],
         "unwatch": [h, c_uint64],
-        "application_attach": [h, c_char_p, c_uint64, POINTER(_Cluster)],
+        "application_attach": [h, c_uint64, POINTER(_Cluster)],
         "application_detach": [h],
         "accept": [h, c_uint64],
         "reject": [h, c_uint64, c_char_p],
@@ -1395,7 +1395,7 @@ class Application(_Handle):
         """Attaches a store that is durable up to `applied`. See assent_application_attach(3)."""
         _check(
             _library().assent_application_attach(
-                self._handle, None, applied, byref(_Cluster(cluster.high, cluster.low))
+                self._handle, applied, byref(_Cluster(cluster.high, cluster.low))
             )
         )
         self._durable_index = applied

@@ -473,17 +473,15 @@ cs_error_t assent_unwatch(assent_handle_t handle, uint64_t watch) {
 
 // ---- Application functions
 
-cs_error_t assent_application_attach(assent_handle_t handle, const char* group, uint64_t applied,
+cs_error_t assent_application_attach(assent_handle_t handle, uint64_t applied,
                                      const assent_cluster_id_t* cluster) {
     return with_handle(handle, [&](Handle& self) {
         const assent_cluster_id_t id = cluster ? *cluster : assent_cluster_id_t{};
-        if (group && (!*group || std::strlen(group) > kMaxGroupNameBytes))
-            return invalid_argument("the group name is empty or too long");
         if (applied != 0 && !id.high && !id.low)
             return invalid_argument(
                 "'cluster' is required if 'applied' is not 0: pass the cluster ID that was saved "
                 "in the store");
-        const cs_error_t error = self.attach(group, applied, id);
+        const cs_error_t error = self.attach(applied, id);
         return error == CS_ERR_INVALID_PARAM ? invalid_argument(
                                                    "an application must provide the 'prepare', "
                                                    "'confirm' and 'query' callbacks")

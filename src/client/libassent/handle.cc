@@ -593,14 +593,13 @@ void Handle::report_connection(bool connected, const std::string& reason) {
 
 // ---- Application role and state
 
-cs_error_t Handle::attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster) {
+cs_error_t Handle::attach(uint64_t applied, const assent_cluster_id_t& cluster) {
     const Lock lock(mutex_);
     if (is_closed()) return CS_ERR_BAD_HANDLE;
     if (!model_.prepare || !model_.confirm || !model_.query) return CS_ERR_INVALID_PARAM;
     if (first_socket_path(address_).empty()) return CS_ERR_NOT_SUPPORTED;
-    const cs_error_t error =
-        application_.attach(group ? group : group_, applied, cluster, Clock::now());
-    if (error == CS_OK) begin_role(Dispatcher::Role::application, group ? group : group_);
+    const cs_error_t error = application_.attach(group_, applied, cluster, Clock::now());
+    if (error == CS_OK) begin_role(Dispatcher::Role::application, group_);
     flush_unless_dispatching();
     return error;
 }

@@ -89,7 +89,7 @@ class Handle {
     // Returns an exchange that retries a release after its deadline, unless the queue is full.
     Exchange make_release_exchange();
 
-    cs_error_t attach(const char* group, uint64_t applied, const assent_cluster_id_t& cluster);
+    cs_error_t attach(uint64_t applied, const assent_cluster_id_t& cluster);
     // The result may be used without the lock.
     ProgressWriter& progress() { return application_.progress(); }
     // Calls `fn` with the application role while holding the lock, then flushes its output.

@@ -254,7 +254,7 @@ LedgerReplica::LedgerReplica(Loop& loop, const ReplicaOptions& options, FatalFn 
     connect_machine();
     const Position& position = machine_->position();
     const assent_cluster_id_t cluster{position.cluster_high, position.cluster_low};
-    if (assent_application_attach(application_.get(), nullptr, position.applied, &cluster) != CS_OK)
+    if (assent_application_attach(application_.get(), position.applied, &cluster) != CS_OK)
         throw Failure(fmt::format("cannot attach to assentd: {}", assent_error_detail()),
                       kExitConfig);
     update_state();

@@ -129,7 +129,7 @@ Replica::Replica(const assent_replica_options_t& options, const assent_machine_t
                                                invoke<&Replica::handle_members>(self, entry,
                                                                                 membership);
                                            }));
-    require_ok(assent_application_attach(handle_.get(), nullptr, machine_.applied_index(),
+    require_ok(assent_application_attach(handle_.get(), machine_.applied_index(),
                                          &checkpointer_.cluster()));
 }
 

@@ -27,7 +27,7 @@ TEST(SnapshotSaveAbort, QueuedSaveIsNotStarted) {
                              const assent_cluster_id_t*, void*) {};
     assent_handle_t handle = 0;
     ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, &app), CS_OK);
-    ASSERT_EQ(assent_application_attach(handle, "jobs", 0, nullptr), CS_OK);
+    ASSERT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
     Peer peer = daemon.application(handle);
     peer.attached(pb::DONE);
     // All messages arrive before the library invokes the first callback.

@@ -36,7 +36,7 @@ TEST(HandleAfterFork, IsClosedInChildAndStaysUsableInParent) {
     model.query = [](assent_handle_t, uint64_t, const void*, size_t, void*) {};
     assent_handle_t handle = 0;
     ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, nullptr), CS_OK);
-    ASSERT_EQ(assent_application_attach(handle, "jobs", 0, nullptr), CS_OK);
+    ASSERT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
     Peer peer = daemon.application(handle);
     peer.attached(pb::DONE);
     int fd = -1;

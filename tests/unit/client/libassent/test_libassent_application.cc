@@ -81,6 +81,7 @@ class LibassentApplication : public ::testing::Test {
         daemon.start();
         const std::string path = daemon.path();
         assent_model_v1_data_t m = App::model(path);
+        m.group = "jobs";
         m.spool = "/tmp";
         ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &m, &app), CS_OK)
             << assent_error_detail();
@@ -88,8 +89,7 @@ class LibassentApplication : public ::testing::Test {
     void TearDown() override { EXPECT_EQ(assent_finalize(handle), CS_OK); }
     Peer attach(uint64_t applied = 0, uint64_t next = 1) {
         const assent_cluster_id_t cluster{7, 7};
-        EXPECT_EQ(assent_application_attach(handle, "jobs", applied, applied ? &cluster : nullptr),
-                  CS_OK);
+        EXPECT_EQ(assent_application_attach(handle, applied, applied ? &cluster : nullptr), CS_OK);
         Peer peer = daemon.application(handle);
         peer.attached(pb::DONE, next);
         return peer;
@@ -197,7 +197,7 @@ TEST_F(LibassentApplication, CombinesConsecutiveAcceptsUpToDaemonsLimit) {
     };
     ASSERT_EQ(assent_finalize(handle), CS_OK);
     ASSERT_EQ(assent_model_initialize(&handle, ASSENT_MODEL_V1, &model, &app), CS_OK);
-    ASSERT_EQ(assent_application_attach(handle, "jobs", 0, nullptr), CS_OK);
+    ASSERT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
     for (const uint32_t limit : {0u, 2u}) {
         Peer peer = daemon.application(handle);
         pb::ServerFrame reply;
@@ -443,11 +443,11 @@ TEST_F(LibassentApplication, WithdrawInvalidatesPrepareTokens) {
 TEST_F(LibassentApplication, HandlesRefusalBusyReplyAndDetachByDaemon) {
     EXPECT_EQ(assent_accept(handle, 1), CS_ERR_NOT_EXIST);
     EXPECT_EQ(assent_applied(handle, 0, 0, nullptr, 0), CS_ERR_BAD_OPERATION);
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 5, nullptr), CS_ERR_INVALID_PARAM);
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 0, nullptr), CS_OK);
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 0, nullptr), CS_ERR_EXIST);
+    EXPECT_EQ(assent_application_attach(handle, 5, nullptr), CS_ERR_INVALID_PARAM);
+    EXPECT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
+    EXPECT_EQ(assent_application_attach(handle, 0, nullptr), CS_ERR_EXIST);
     Peer peer = daemon.application(handle);
-    EXPECT_EQ(daemon.attach.group(), "kv");
+    EXPECT_EQ(daemon.attach.group(), "jobs");
     peer.attached(pb::BUSY, 0, "another one is attached");
     peer = daemon.application(handle);
     EXPECT_GE(app.count("detached another one is attached"), 1u);
@@ -465,7 +465,7 @@ TEST_F(LibassentApplication, HandlesRefusalBusyReplyAndDetachByDaemon) {
     wait_for("refused answered what was never asked");
     EXPECT_EQ(app.count("withdraw 1"), 1u);
     EXPECT_TRUE(peer.wait_for_close(handle));
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 0, nullptr), CS_OK);
+    EXPECT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
     peer = daemon.application(handle);
     peer.attached(pb::BAD_CONFIGURATION, 0, "another cluster's store");
     wait_for("refused another cluster's store");
@@ -519,7 +519,7 @@ TEST_F(LibassentApplication, RefusesBlockingCallsOfItsOwnThread) {
 }
 
 TEST_F(LibassentApplication, AttachingThreadMayBlockIfAnotherThreadExists) {
-    ASSERT_EQ(assent_application_attach(handle, "jobs", 0, nullptr), CS_OK);
+    ASSERT_EQ(assent_application_attach(handle, 0, nullptr), CS_OK);
     std::thread([] {}).join();
     assent_handle_t client = 0;
     ASSERT_EQ(assent_initialize(&client, daemon.path().c_str(), "jobs"), CS_OK);
@@ -709,11 +709,10 @@ TEST_F(LibassentApplication, ReportsDigestsAndClusterId) {
 TEST_F(LibassentApplication, RejectsInvalidCalls) {
     EXPECT_EQ(assent_applied(handle, 1, 1, nullptr, 0), CS_ERR_BAD_OPERATION);
     EXPECT_EQ(assent_application_detach(handle), CS_ERR_NOT_EXIST);
-    EXPECT_EQ(assent_application_attach(handle, "", 0, nullptr), CS_ERR_INVALID_PARAM);
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 1, nullptr), CS_ERR_INVALID_PARAM)
+    EXPECT_EQ(assent_application_attach(handle, 1, nullptr), CS_ERR_INVALID_PARAM)
         << "a nonzero applied index requires a cluster ID";
     Peer peer = attach();
-    EXPECT_EQ(assent_application_attach(handle, nullptr, 0, nullptr), CS_ERR_EXIST);
+    EXPECT_EQ(assent_application_attach(handle, 0, nullptr), CS_ERR_EXIST);
     peer.confirm(1);
     wait_for("confirm 1");
     EXPECT_EQ(assent_applied(handle, 2, 0, nullptr, 0), CS_ERR_INVALID_PARAM)
@@ -730,7 +729,7 @@ TEST_F(LibassentApplication, RejectsInvalidCalls) {
     const assent_model_v1_data_t remote = App::model(address);
     assent_handle_t other = 0;
     ASSERT_EQ(assent_model_initialize(&other, ASSENT_MODEL_V1, &remote, &app), CS_OK);
-    EXPECT_EQ(assent_application_attach(other, nullptr, 0, nullptr), CS_ERR_NOT_SUPPORTED);
+    EXPECT_EQ(assent_application_attach(other, 0, nullptr), CS_ERR_NOT_SUPPORTED);
     EXPECT_NE(std::string(assent_error_detail()).find("Unix socket"), std::string::npos);
     EXPECT_EQ(assent_finalize(other), CS_OK);
 }
@@ -742,7 +741,7 @@ TEST_F(LibassentApplication, ConvertsCallbackExceptionToErrorCode) {
     m.confirm = [](assent_handle_t, const assent_entry_t*, void*) { throw 42; };
     assent_handle_t throws = 0;
     ASSERT_EQ(assent_model_initialize(&throws, ASSENT_MODEL_V1, &m, &app), CS_OK);
-    ASSERT_EQ(assent_application_attach(throws, nullptr, 0, nullptr), CS_OK);
+    ASSERT_EQ(assent_application_attach(throws, 0, nullptr), CS_OK);
     Peer peer = daemon.application(throws);
     peer.attached(pb::DONE);
     peer.confirm(1);

@@ -303,7 +303,7 @@ TEST_F(LibassentClient, ArgumentsAreChecked) {
     ASSERT_EQ(init(), CS_OK);
     EXPECT_EQ(assent_write(h, nullptr, 1, 0, nullptr, nullptr), CS_ERR_INVALID_PARAM);
     EXPECT_EQ(assent_write(h, "x", 1, 3'600'001, nullptr, nullptr), CS_ERR_INVALID_PARAM);
-    EXPECT_EQ(assent_application_attach(h, nullptr, 0, nullptr), CS_ERR_INVALID_PARAM);
+    EXPECT_EQ(assent_application_attach(h, 0, nullptr), CS_ERR_INVALID_PARAM);
     const assent_write_id_t none{};
     EXPECT_EQ(assent_outcome(h, &none, 0, nullptr, nullptr), CS_ERR_INVALID_PARAM);
     void* context = nullptr;

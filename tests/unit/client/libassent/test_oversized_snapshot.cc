@@ -35,7 +35,7 @@ class SnapshotSizeTest : public testing::Test {
         };
         ASSERT_EQ(assent_model_initialize(&handle_, ASSENT_MODEL_V1, &model, &loaded_sizes_),
                   CS_OK);
-        ASSERT_EQ(assent_application_attach(handle_, "jobs", 0, nullptr), CS_OK);
+        ASSERT_EQ(assent_application_attach(handle_, 0, nullptr), CS_OK);
         peer_ = daemon_.application(handle_);
         peer_.attached(pb::DONE);
         peer_.send_application([](auto& t) {
