@@ -77,9 +77,8 @@ typedef enum {
 /** Whether one application or subscriber has processed a write. See assent_write_acked(). */
 typedef struct {
     uint32_t node;
-    /** For a subscriber, its process ID, member ID and name. Otherwise 0, 0 and "". */
+    /** For a subscriber, its process ID and name. Otherwise 0 and "". */
     uint32_t pid;
-    uint64_t member;
     const char* name;
     /** 0 if the acknowledgement is missing. */
     int has_acknowledged;
@@ -1022,7 +1021,7 @@ cs_error_t assent_identity(assent_handle_t handle, uint32_t timeout_ms, assent_r
 cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms,
                                 assent_reply_t** reply);
 
-/** The consistency level of a read. */
+/** The consistency level of a read. runtime.h uses further numbers. */
 typedef enum {
     /** A linearizable read. The master answers it, or supplies the index for a local answer. */
     ASSENT_READ_LINEARIZABLE = 0,
@@ -1032,8 +1031,6 @@ typedef enum {
     ASSENT_READ_APPLIED_AFTER = 2,
     /** Runs no query, but waits until this node's state is current. */
     ASSENT_READ_BARRIER = 3,
-    /** A linearizable read, answered by this node if its application is healthy. */
-    ASSENT_READ_NEAREST = 4,
     /** The master answers without asking another node, so the answer may be stale. */
     ASSENT_READ_MASTER_LOCAL = 5
 } assent_read_level_t;
@@ -1069,13 +1066,6 @@ typedef enum {
  *   the application on this node has applied every write that was confirmed before the read began.
  *   That application can then answer a linearizable read itself, provided that its `validity`
  *   callback has reported a valid state.
- * - `ASSENT_READ_NEAREST`: like a barrier that is followed by a local read. If this node's
- *   application is or becomes unavailable, the master's application answers instead. This level
- *   suits queries that the application parks, and that the client repeats indefinitely. If an
- *   application exits or hangs while it is running the query, no other application receives the
- *   query, and the read fails with code 1 unless that node recovers within the timeout.
- *   If the daemon is unreachable or keeps refusing the read, the read fails after about 3 seconds,
- *   even if its timeout is longer.
  *
  * The other levels ignore `index`.
  *
@@ -2335,29 +2325,6 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value);
-
-/**
- * @brief Report how long clients rely on the application's leases.
- *
- * An application that grants leases or locks calls this function with the longest time, in
- * milliseconds, for which a client relies on one of the current leases without a renewal. Use
- * `UINT64_MAX` while a lock exists that never expires. The default of 0 means that there are none.
- *
- * `assentctl restore` waits for this time before the restored state is served, because that state
- * does not contain the leases that were granted after the backup. If the time exceeds two minutes,
- * the command instead requires the operator to stop the clients.
- *
- * The restored state can contain leases that have ended since the backup. Record the `high` half of
- * the entry's `history` with each lease, and refuse a renewal in an entry with another value.
- *
- * Call the function before assent_application_attach(3) for the stored state, and before
- * assent_applied(3) or assent_snapshot_loaded(3) whenever the time grows. A call that does not
- * change the value is cheap.
- *
- * @retval CS_OK Success.
- * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
- */
-cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

@@ -8,7 +8,7 @@
 #ifndef ASSENT_ASSENT_HPP
 #define ASSENT_ASSENT_HPP
 
-#include <assent/runtime.h>
+#include <assent/assent.h>
 
 #include <assent/acks.hpp>
 #include <assent/detail/handle.hpp>
@@ -83,12 +83,10 @@ struct Entry {
     uint64_t elapsed_us = 0;
     assent_cluster_id_t history{};
     uint64_t fencing_number = 0;
-    std::vector<uint32_t> skipped_steps;
     // These two fields are those of assent_caller_t.
     std::string principal;
     bool is_privileged = false;
     uint32_t pid = 0;
-    uint64_t member = 0;
 
     Entry() = default;
     explicit Entry(const assent_entry_t& entry)
@@ -96,9 +94,8 @@ struct Entry {
           data(detail::view_bytes(entry.data, entry.length)), time_us(entry.time_us),
           seed(entry.seed), node(entry.node), version(entry.version), elapsed_us(entry.elapsed_us),
           history(entry.history), fencing_number(entry.fencing_number),
-          skipped_steps(entry.skipped_steps, entry.skipped_steps + entry.skipped_step_count),
           principal(entry.caller.principal ? entry.caller.principal : ""),
-          is_privileged(entry.caller.is_privileged != 0), pid(entry.pid), member(entry.member) {}
+          is_privileged(entry.caller.is_privileged != 0), pid(entry.pid) {}
 };
 
 // A copy of an assent_application_state_t that owns its data.
@@ -131,8 +128,6 @@ struct Callbacks {
     std::function<void(uint64_t index)> digest;
     std::function<void(uint64_t index)> checkpoint_requested;
     std::function<void(bool valid, const std::string& reason)> validity;
-    // Unstable: receives the events of the membership that join() starts.
-    std::function<void(const assent_member_event_t&)> member_event;
     // Asks whether snapshot_load would succeed. Respond with snapshot_loaded().
     std::function<void(uint64_t snapshot, int fd, uint64_t length)> snapshot_test;
 };
@@ -279,26 +274,6 @@ class Handle {
         });
     }
 
-    // Unstable: starts to join the group. The events go to Callbacks::member_event.
-    void join(assent_join_options_t options = {}) {
-        options.size = sizeof options;
-        const auto deliver = [](assent_handle_t handle, const assent_member_event_t* event,
-                                void* context) {
-            const auto& callback = shared_state(context)->callbacks.member_event;
-            if (callback) run_callback(handle, shared_state(context), [&] { callback(*event); });
-        };
-        check(assent_join(handle_, &options, deliver, shared_.get()));
-    }
-    // Unstable: acknowledges the events up to `index`, or returns false if the handle is not a
-    // member. See assent_acknowledge(3).
-    bool acknowledge(uint64_t index, std::string_view result = {}) {
-        return check_response(assent_acknowledge(handle_, index, result.data(), result.size()));
-    }
-    // Unstable: starts to leave, or returns false if the handle is no member. See assent_leave(3).
-    bool leave(uint32_t timeout_ms = 0) {
-        return check_response(assent_leave(handle_, timeout_ms));
-    }
-
     // ---- Application role
 
     // Attaches as the group's application. See assent_application_attach(3).
@@ -336,20 +311,6 @@ class Handle {
     // Reports a checksum of the state. See assent_digest(3).
     bool digest(uint64_t index, uint64_t value) {
         return check_response(assent_digest(handle_, index, value));
-    }
-    // Reports how long clients rely on a lease. See assent_longest_lease_set(3).
-    void set_longest_lease(uint64_t duration_ms) {
-        check(assent_longest_lease_set(handle_, duration_ms));
-    }
-    // Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3).
-    uint64_t lease_clock_us() {
-        uint64_t time_us = 0;
-        check(assent_lease_clock_get(handle_, &time_us));
-        return time_us;
-    }
-    // Unstable: names the part of a write that is applied next. See assent_step_begin(3).
-    void begin_step(uint64_t index, uint32_t step, const char* name = nullptr) {
-        check(assent_step_begin(handle_, index, step, name));
     }
 
   private:

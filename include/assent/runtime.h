@@ -411,6 +411,16 @@ cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name,
 /* ---- Queries ---- */
 
 /**
+ * A level of assent_read(3) for parked queries that the client repeats indefinitely. It works like
+ * a barrier that is followed by a local read. If this node's application is or becomes unavailable,
+ * the master's application answers instead. If an application exits or hangs while it is running
+ * the query, no other application receives the query, and the read fails with code 1 unless that
+ * node recovers within the timeout. If the daemon is unreachable or keeps refusing the read, the
+ * read fails after about 3 seconds, even if its timeout is longer.
+ */
+#define ASSENT_READ_NEAREST ((assent_read_level_t)4)
+
+/**
  * A level of assent_read(3) that waits for no disk. A quorum confirms the mastership as for a
  * linearizable read, but the master's application may not have applied all confirmed writes yet. It
  * has applied those of earlier masters if its `role` callback has reported mastership.
@@ -457,6 +467,29 @@ cs_error_t assent_query_park(assent_handle_t handle, uint64_t query);
 cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query);
 
 /* ---- Leases ---- */
+
+/**
+ * @brief Report how long clients rely on the application's leases.
+ *
+ * An application that grants leases or locks calls this function with the longest time, in
+ * milliseconds, for which a client relies on one of the current leases without a renewal. Use
+ * `UINT64_MAX` while a lock exists that never expires. The default of 0 means that there are none.
+ *
+ * `assentctl restore` waits for this time before the restored state is served, because that state
+ * does not contain the leases that were granted after the backup. If the time exceeds two minutes,
+ * the command instead requires the operator to stop the clients.
+ *
+ * The restored state can contain leases that have ended since the backup. Record the `high` half of
+ * the entry's `history` with each lease, and refuse a renewal in an entry with another value.
+ *
+ * Call the function before assent_application_attach(3) for the stored state, and before
+ * assent_applied(3) or assent_snapshot_loaded(3) whenever the time grows. A call that does not
+ * change the value is cheap.
+ *
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms);
 
 /**
  * @brief Read the clock against which the application's leases should expire.

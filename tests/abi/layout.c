@@ -92,7 +92,6 @@ static void model(void) {
     NUMBER(ASSENT_STAMP_WRITES);
     NUMBER(ASSENT_USE_DISK_RESERVE);
     NUMBER(ASSENT_READ_BARRIER);
-    NUMBER(ASSENT_READ_NEAREST);
     NUMBER(ASSENT_READ_MASTER_LOCAL);
     NUMBER(ASSENT_IDENTIFY_CALLER);
     NUMBER(ASSENT_EXISTING_DATA);
@@ -101,7 +100,6 @@ static void model(void) {
 static void receipts(void) {
     SIZE(assent_receipt_t);
     FIELD(assent_receipt_t, pid);
-    FIELD(assent_receipt_t, member);
     FIELD(assent_receipt_t, name);
     FIELD(assent_receipt_t, has_acknowledged);
     FIELD(assent_receipt_t, has_result);
@@ -225,6 +223,7 @@ static void hooks(void) {
     FIELD(assent_fault_t, message);
     FIELD(assent_fault_t, index);
     FIELD(assent_fault_t, count);
+    NUMBER(ASSENT_READ_NEAREST);
     NUMBER(ASSENT_LATE_DIGESTS);
     NUMBER(ASSENT_TRACK_QUERIES);
     NUMBER(ASSENT_PREFER_SNAPSHOTS);

@@ -155,7 +155,6 @@ class ReadLevel(enum.IntEnum):
     LOCAL = 1
     APPLIED_AFTER = 2
     BARRIER = 3
-    NEAREST = 4
     MASTER_LOCAL = 5
 
 
@@ -179,7 +178,7 @@ class MemberEventKind(enum.IntEnum):
 
 
 class MemberReason(enum.IntEnum):
-    """Why a process has joined or left. See assent_member_reason_t in assent.h."""
+    """Why a process has joined or left. See assent_member_reason_t in runtime.h."""
 
     UNCHANGED = 0
     JOINED = 1
@@ -344,9 +343,9 @@ class Reply:
 
 @dataclass(frozen=True)
 class Entry:
-    """A write. The fields after `data` are equal on all nodes. `history`, `fencing_number` and
-    `skipped_steps` are set only in `confirm`. The others are 0 unless the client uses
-    `stamp_writes` or has joined. See assent_entry_t in assent.h.
+    """A write. The fields after `data` are equal on all nodes. `history` and `fencing_number` are
+    set only in `confirm`. The others are 0 unless the client uses `stamp_writes`. See
+    assent_entry_t in assent.h.
     """
 
     index: int
@@ -359,9 +358,7 @@ class Entry:
     elapsed_us: int = 0
     history: ClusterId = ClusterId()
     fencing_number: int = 0
-    skipped_steps: tuple[int, ...] = ()
     pid: int = 0
-    member: int = 0
 
 
 @dataclass(frozen=True)
@@ -431,7 +428,6 @@ class _Receipt(ctypes.Structure):
     _fields_ = [
         ("node", c_uint32),
         ("pid", c_uint32),
-        ("member", c_uint64),
         ("name", c_char_p),
         ("has_acknowledged", c_int),
         ("has_result", c_int),
@@ -665,9 +661,6 @@ def _load() -> ctypes.CDLL:
         "dispatch": [h, c_int],
         "state_get": [h, POINTER(_HandleState)],
         "status": [h, c_uint32, _ReplyFn, c_void_p],
-        "longest_lease_set": [h, c_uint64],
-        "lease_clock_get": [h, POINTER(c_uint64)],
-        "step_begin": [h, c_uint64, c_uint32, c_char_p],
         "write": [h, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_as": [h, POINTER(_WriteId), c_uint64, c_char_p, size, c_uint32, _ReplyFn, c_void_p],
         "write_acked": [h, c_char_p, size, POINTER(_Acks), c_uint32, _ReplyFn, c_void_p],
@@ -727,11 +720,8 @@ def _entry(entry: Any) -> Entry:
     e = entry.contents
     stamp = e.time_us, e.seed, e.node, e.version, e.elapsed_us
     history = ClusterId(e.history.high, e.history.low)
-    skipped = tuple(e.skipped_steps[: e.skipped_step_count])
     data = _bytes(e.data, e.length)
-    return Entry(
-        e.index, e.epoch, data, *stamp, history, e.fencing_number, skipped, e.pid, e.member
-    )
+    return Entry(e.index, e.epoch, data, *stamp, history, e.fencing_number, e.pid)
 
 
 def _acks(acks: Acks) -> _Acks:
@@ -1412,20 +1402,6 @@ class Application(_Handle):
         """Reports that the writes up to `durable` are now on disk."""
         _check(_library().assent_applied(self._handle, applied, durable, None, 0))
         self._durable_index = durable
-
-    def set_longest_lease(self, duration_ms: int) -> None:
-        """Reports how long clients rely on a lease. See assent_longest_lease_set(3)."""
-        _check(_library().assent_longest_lease_set(self._handle, duration_ms))
-
-    def lease_clock_us(self) -> int:
-        """Unstable: returns the clock for leases in microseconds. See assent_lease_clock_get(3)."""
-        time_us = c_uint64(0)
-        _check(_library().assent_lease_clock_get(self._handle, byref(time_us)))
-        return time_us.value
-
-    def begin_step(self, index: int, step: int, name: str = "") -> None:
-        """Unstable: names the part of a write that is applied next. See assent_step_begin(3)."""
-        _check(_library().assent_step_begin(self._handle, index, step, name.encode()))
 
     # ---- Deferred responses
 

@@ -50,7 +50,6 @@ inline std::vector<assent_receipt_t> view_receipts(const pb::Reply& reply) {
         assent_receipt_t& view = views.emplace_back();
         view.node = receipt.node();
         view.pid = receipt.pid();
-        view.member = receipt.member();
         view.name = receipt.name().c_str();
         view.has_acknowledged = !receipt.is_missing();
         view.has_result = !receipt.is_missing() && !receipt.no_result();
