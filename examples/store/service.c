@@ -76,7 +76,7 @@ static void apply_settings(void) {
 }
 
 static cs_error_t follow(void) {
-    const assent_range_t range = {.prefix = "service/", .prefix_length = 8};
+    const assent_range_t range = {.size = sizeof range, .prefix = "service/", .prefix_length = 8};
     assent_change_t change = {.size = sizeof change};
     char position[ASSENT_POSITION_SIZE];
     assent_reply_t* reply;

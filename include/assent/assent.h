@@ -20,6 +20,9 @@
  * - Errors: functions return the cs_error_t of corosync/corotypes.h. Success is CS_OK, which is 1.
  *   assent_error_detail() describes the last error, and cs_strerror() from libcorosync_common
  *   returns the name of an error.
+ * - Growth: a later version can append fields to each structure that has a `size`. Set that field
+ *   in the structures that you allocate. The other structures never change. Enumerations can gain
+ *   values.
  * - Memory: no function needs more than 16 KiB of stack, and all queues are bounded.
  *
  * The section 3 manual pages are generated from the comments in this file (see man/local.mk).
@@ -136,6 +139,7 @@ typedef struct {
 
 /** A write, as passed to the `prepare`, `promised` and `confirm` callbacks. */
 typedef struct {
+    uint32_t size;
     uint64_t index;
     uint64_t epoch;
     /**
@@ -354,8 +358,6 @@ typedef struct {
     void (*checkpoint_requested)(assent_handle_t handle, uint64_t index, void* context);
     /** The version of the application, which the daemon announces. See assent_entry_t. */
     uint32_t version;
-    /** Must be 0. */
-    uint32_t reserved;
     /**
      * Reports whether the application may serve its state to clients that do not go through the
      * daemon. The state is invalid from assent_application_attach() until this callback reports
@@ -1488,15 +1490,17 @@ cs_error_t assent_txn_each(const assent_reply_t* reply, assent_item_fn_t each, v
 /** The size of a buffer that holds any position of a watch, including the null byte. */
 #define ASSENT_POSITION_SIZE 144
 
-/** The keys that assent_scan() reads. If all fields are 0, it reads all keys. */
+/** The keys that assent_scan() reads. By default, it reads all keys. */
 typedef struct {
+    /** Must be sizeof(assent_range_t). */
+    uint32_t size;
+    /** The maximum number of keys, or 0 for no limit. */
+    uint32_t limit;
     const void* prefix;
     size_t prefix_length;
     /** Only the keys that sort after this one are read. */
     const void* start_after;
     size_t start_after_length;
-    /** The maximum number of keys, or 0 for no limit. */
-    uint32_t limit;
 } assent_range_t;
 
 /**
@@ -1580,7 +1584,8 @@ typedef void (*assent_ready_fn_t)(assent_handle_t handle, uint64_t watch, void* 
  * // If the result is CS_ERR_NOT_EXIST, discard the keys and call this again.
  * cs_error_t follow_config(assent_handle_t handle)
  * {
- *     assent_range_t range = {.prefix = "config/", .prefix_length = 7};
+ *     assent_range_t range = {
+ *         .size = sizeof range, .prefix = "config/", .prefix_length = 7};
  *     assent_change_t change = {.size = sizeof change};
  *     char position[ASSENT_POSITION_SIZE];
  *     assent_reply_t *reply;

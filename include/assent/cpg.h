@@ -83,6 +83,8 @@ cs_error_t assent_cpg_gap_callback_set(cpg_handle_t handle, assent_cpg_gap_fn_t 
 
 /** Describes the message that is being delivered. */
 typedef struct {
+    /** Set this to sizeof(assent_cpg_delivery_t), so that later versions can add fields. */
+    uint32_t size;
     /** 1 if an earlier process with this handle's name may already have received the message. */
     int may_be_repeated;
     /** Equal for all members, and greater than that of every earlier message of the group. */
@@ -96,7 +98,7 @@ typedef struct {
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_BAD_OPERATION The caller is not the handle's delivery callback.
- * @retval CS_ERR_INVALID_PARAM `delivery` is NULL.
+ * @retval CS_ERR_INVALID_PARAM `delivery` is NULL, or its size is too small.
  * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
  */
 cs_error_t assent_cpg_delivery_get(cpg_handle_t handle, assent_cpg_delivery_t* delivery);

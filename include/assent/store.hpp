@@ -426,8 +426,12 @@ class Store {
 
     // Returns the keys that start with `prefix`, up to 256 MiB. See assent_scan(3).
     [[nodiscard]] Scan scan(const std::string& prefix, const ScanOptions& options = {}) const {
-        const assent_range_t range{prefix.data(), prefix.size(), options.start_after.data(),
-                                   options.start_after.size(), options.limit};
+        const assent_range_t range{sizeof range,
+                                   options.limit,
+                                   prefix.data(),
+                                   prefix.size(),
+                                   options.start_after.data(),
+                                   options.start_after.size()};
         const OwnedReply reply = call(
             [&](assent_reply_t** out) { return assent_scan_wait(handle_->get(), &range, 0, out); });
         Scan result;

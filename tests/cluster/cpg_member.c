@@ -72,7 +72,7 @@ static void deliver(cpg_handle_t source, const struct cpg_name* group, uint32_t 
     char text[256];
     int may_be_repeated = 0;
 #ifdef WITH_ASSENT
-    assent_cpg_delivery_t delivery;
+    assent_cpg_delivery_t delivery = {.size = sizeof delivery};
     report("delivery_get", assent_cpg_delivery_get(source, &delivery));
     may_be_repeated = delivery.may_be_repeated;
     uint64_t token = 0;
@@ -184,7 +184,8 @@ static void run_command(char* line, struct cpg_name* group) {
     struct cpg_address members[CPG_MEMBERS_MAX];
     int count = 0;
     if (sscanf(line, "burst %199s %d", word, &count) == 2) {
-        for (int i = 0; i < count; i++) snprintf(text, sizeof text, "%s %d", word, i), send_text(text);
+        for (int i = 0; i < count; i++)
+            snprintf(text, sizeof text, "%s %d", word, i), send_text(text);
     }
     if (sscanf(line, "stream %d", &stream_interval_ms) == 1) continue_stream();
     if (sscanf(line, "send %255[^\n]", text) == 1) send_text(text);

@@ -514,6 +514,7 @@ class _Caller(ctypes.Structure):
 
 class _Entry(ctypes.Structure):
     _fields_ = [
+        ("size", c_uint32),
         ("index", c_uint64),
         ("epoch", c_uint64),
         ("prepare_token", c_uint64),
@@ -634,7 +635,6 @@ class _Model(ctypes.Structure):
         ("key_file", c_char_p),
         ("checkpoint_requested", _IndexFn),
         ("version", c_uint32),
-        ("reserved", c_uint32),
         ("validity", _ValidityFn),
         ("snapshot_test", _TestFn),
     ]

@@ -178,11 +178,12 @@ class _Item(ctypes.Structure):
 
 class _Range(ctypes.Structure):
     _fields_ = [
+        ("size", c_uint32),
+        ("limit", c_uint32),
         ("prefix", c_char_p),
         ("prefix_length", c_size_t),
         ("start_after", c_char_p),
         ("start_after_length", c_size_t),
-        ("limit", c_uint32),
     ]
 
 
@@ -475,7 +476,8 @@ def _make_scan(prefix: str | bytes, start_after: str | bytes, limit: int) -> _Re
         return scan
 
     first, after = _encode(prefix), _encode(start_after)
-    keys = _Range(first, len(first), after, len(after), _require_unsigned(limit, 32))
+    size = ctypes.sizeof(_Range)
+    keys = _Range(size, _require_unsigned(limit, 32), first, len(first), after, len(after))
     return _Request("scan", (byref(keys),), decode)
 
 

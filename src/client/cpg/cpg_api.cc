@@ -392,7 +392,8 @@ cs_error_t assent_cpg_mcast_acked(cpg_handle_t handle, const iovec* parts, unsig
 
 cs_error_t assent_cpg_delivery_get(cpg_handle_t handle, assent_cpg_delivery_t* delivery) {
     return with_connection(handle, [&](Connection&) {
-        require_argument(delivery);
+        require_argument(delivery && delivery->size >= sizeof *delivery,
+                         "'delivery' is NULL, or its 'size' field is too small");
         require_delivery_callback(handle);
         *delivery = current_delivery.delivery;
     });

@@ -98,16 +98,16 @@ std::function<void()> EventTranslator::translate_message(const assent_member_eve
     std::vector<char> message;
     message.reserve(std::max<size_t>(event.length, 1));
     message.assign(bytes, bytes + event.length);
-    return
-        [receiver = receiver_, message = std::move(message), sender = event.process,
-         delivery = assent_cpg_delivery_t{event.may_be_repeated, event.fencing_number}]() mutable {
-            struct DeliveryScope {
-                CurrentDelivery outer;
-                ~DeliveryScope() { current_delivery = outer; }
-            } const scope{std::exchange(current_delivery, {receiver->handle, delivery})};
-            receiver->model.cpg_deliver_fn(receiver->handle, &receiver->group, sender.node,
-                                           sender.pid, message.data(), message.size());
-        };
+    return [receiver = receiver_, message = std::move(message), sender = event.process,
+            delivery = assent_cpg_delivery_t{sizeof(assent_cpg_delivery_t), event.may_be_repeated,
+                                             event.fencing_number}]() mutable {
+        struct DeliveryScope {
+            CurrentDelivery outer;
+            ~DeliveryScope() { current_delivery = outer; }
+        } const scope{std::exchange(current_delivery, {receiver->handle, delivery})};
+        receiver->model.cpg_deliver_fn(receiver->handle, &receiver->group, sender.node, sender.pid,
+                                       message.data(), message.size());
+    };
 }
 
 // ---- Views

@@ -40,6 +40,7 @@ assent_caller_t view_caller(const pb::Caller& caller) {
 // Returns the view of a write that callbacks receive.
 assent_entry_t view_entry(const pb::ToApplication::Write& write, uint64_t index, uint64_t epoch) {
     assent_entry_t entry{};
+    entry.size = sizeof entry;
     entry.index = index;
     entry.epoch = epoch;
     entry.data = data_or_null(write.data());

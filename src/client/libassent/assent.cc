@@ -249,10 +249,7 @@ cs_error_t assent_model_initialize(assent_handle_t* handle, assent_model_t model
             return invalid_argument("the 'size' field of the model structure is too small");
         assent_model_v1_data_t model_data{};
         std::memcpy(&model_data, data, std::min<size_t>(data->size, sizeof model_data));
-        const char* raw_bytes = reinterpret_cast<const char*>(data);
-        if (data->size > sizeof model_data &&
-            std::any_of(raw_bytes + sizeof model_data, raw_bytes + data->size,
-                        [](char byte) { return byte != 0; }))
+        if (has_unknown_fields(*data))
             return invalid_argument(
                 "the model structure sets a field that this version of libassent does not support");
         return open_handle(handle, model_data, context);

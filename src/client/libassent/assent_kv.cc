@@ -108,10 +108,11 @@ bool is_valid_key_part(const void* data, size_t length) {
 
 auto scan_maker(const assent_range_t* range) {
     return [=](Handle&, StoreRequest& made) {
-        if (!range || !is_valid_key_part(range->prefix, range->prefix_length) ||
+        if (!range || range->size < sizeof *range || has_unknown_fields(*range))
+            return invalid_argument("'range' is NULL, or has an unsupported size or field");
+        if (!is_valid_key_part(range->prefix, range->prefix_length) ||
             !is_valid_key_part(range->start_after, range->start_after_length))
-            return invalid_argument(
-                "'range' is NULL, or its prefix or start is NULL or longer than 4096 bytes");
+            return invalid_argument("the prefix or the start is NULL or longer than 4096 bytes");
         pb::KvScan scan;
         scan.set_prefix(copy_bytes(range->prefix, range->prefix_length));
         scan.set_start_after(copy_bytes(range->start_after, range->start_after_length));
@@ -135,9 +136,9 @@ int swap_ends_with(int value) { return value < ASSENT_ENDS_WITH_HOST ? 1 - value
 
 cs_error_t add_lock(Handle& self, const assent_lock_options_t* options, assent_lock_fn_t changed,
                     void* user, uint64_t* lock) {
-    if (!options || !lock || options->size < sizeof *options)
+    if (!options || !lock || options->size < sizeof *options || has_unknown_fields(*options))
         return invalid_argument(
-            "'options' or 'lock' is NULL, or the 'size' field of 'options' is too small");
+            "'options' or 'lock' is NULL, or 'options' has an unsupported size or field");
     if ((options->flags & ~uint32_t(ASSENT_LOCK_NO_WAIT)) || options->reserved)
         return invalid_argument(
             "'flags' contains a flag that this version of libassent does not support");

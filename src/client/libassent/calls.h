@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <cstring>
 #include <memory>
@@ -40,6 +41,13 @@ inline const char* describe_error(cs_error_t error) {
         case CS_ERR_INVALID_PARAM: return "an argument is out of range";
         default: return "the call failed";
     }
+}
+
+// Returns whether `input` is too new for this version, because it sets a field beyond `Struct`.
+template <typename Struct> bool has_unknown_fields(const Struct& input) {
+    const char* bytes = reinterpret_cast<const char*>(&input);
+    return input.size > sizeof input && std::any_of(bytes + sizeof input, bytes + input.size,
+                                                    [](char byte) { return byte != 0; });
 }
 
 // Calls `fn` with the Handle that `handle` identifies, and records a description of any error.

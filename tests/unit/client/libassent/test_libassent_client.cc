@@ -317,6 +317,27 @@ TEST_F(LibassentClient, WriteAsUsesCallerSuppliedId) {
     EXPECT_EQ(assent_write_as(handle, &id, 0, "x", 1, 0, record_reply, &got), CS_ERR_INVALID_PARAM);
 }
 
+TEST_F(LibassentClient, RefusesOptionsOfALaterVersionOnlyIfTheyAreSet) {
+    open();
+    struct {
+        assent_range_t known{};
+        uint64_t added = 0;
+    } range;
+    struct {
+        assent_lock_options_t known{};
+        uint64_t added = 0;
+    } options;
+    range.known.size = sizeof range;
+    options.known.size = sizeof options;
+    options.known.name = "a";
+    for (const cs_error_t expected : {CS_OK, CS_ERR_INVALID_PARAM}) {
+        uint64_t lock = 0;
+        EXPECT_EQ(assent_scan(handle, &range.known, 0, nullptr, nullptr), expected);
+        EXPECT_EQ(assent_lock(handle, &options.known, nullptr, nullptr, &lock), expected);
+        range.added = options.added = 1;
+    }
+}
+
 TEST_F(LibassentClient, ReportsUnknownGroupImmediately) {
     open();
     static assent_watched_t ended;
