@@ -55,7 +55,6 @@
     X(ASSENT_CAUSE_DAEMON_UNRESPONSIVE, 222, "daemon_unresponsive") \
     X(ASSENT_CAUSE_KEY_NOT_ACCEPTED, 223, "key_not_accepted") \
     X(ASSENT_CAUSE_SETTINGS_NOT_CURRENT, 224, "settings_not_current") \
-    X(ASSENT_CAUSE_INVALID_SETTINGS, 225, "invalid_settings") \
     X(ASSENT_CAUSE_CHECK_FAILED, 226, "check_failed") \
     X(ASSENT_CAUSE_NOT_CONFIRMED, 227, "not_confirmed") \
     X(ASSENT_CAUSE_MEMBERSHIP_ENDED, 228, "membership_ended") \
