@@ -61,6 +61,7 @@ __all__ = [
     "Acks",
     "Application",
     "Attachment",
+    "CallError",
     "Change",
     "Client",
     "ClusterId",
