@@ -69,7 +69,7 @@ class KvTarget : public Target {
   private:
     void acquire_and_release(const std::string& name, Done done) {
         pb::KvOpen open_request;
-        open_request.set_claim(name);
+        open_request.set_lock(name);
         open_request.set_ends_with(pb::KV_PROCESS);
         const auto claim = std::make_shared<uint64_t>();
         *claim =

@@ -28,7 +28,7 @@ std::string claims_of(kv::Machine& machine) {
     std::string before;
     for (const pb::KvLease& lease : answer.leases())
         ASSENT_ASSERT((lease.fencing_number() != 0) ==
-                      (std::exchange(before, lease.terms().claim()) != lease.terms().claim()));
+                      (std::exchange(before, lease.terms().lock()) != lease.terms().lock()));
     return bytes;
 }
 

@@ -271,7 +271,7 @@ void ctl_seeds(Seeds& seeds) {
     pb::KvAnswer answer;
     answer.set_index(12);
     answer.set_value("value");
-    pb::KvPair* pair = answer.add_entries();
+    pb::KvItem* pair = answer.add_entries();
     pair->set_key("key");
     pair->set_value("v\n\x80");
     answer.set_more(true);
@@ -306,7 +306,7 @@ void ctl_seeds(Seeds& seeds) {
     pb::KvWrite first, second, txn, renew, end;
     first.mutable_open()->set_secret(1);
     first.mutable_open()->set_ttl_ms(1'000);
-    first.mutable_open()->set_claim("job");
+    first.mutable_open()->set_lock("job");
     second = first;
     second.mutable_open()->set_secret(2);
     for (int kind = pb::KvOp::IF_ABSENT; kind <= pb::KvOp::DELETE; kind += 2) {

@@ -77,7 +77,7 @@ AppValue App::get(const std::string& key) const {
 
 bool App::has_claims() const {
     pb::KvQuery query;
-    query.mutable_claims();
+    query.mutable_locks();
     pb::KvAnswer result;
     result.ParseFromString(*machine_->query(query.SerializeAsString(), applied()));
     return !result.leases().empty();

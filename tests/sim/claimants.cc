@@ -86,7 +86,7 @@ void Claimants::start_claimant(Claimant& claimant) {
     claimant.ends_us = world_.schedule().now() + random.between(0, 8'000'000);
     pb::KvOpen terms;
     terms.set_secret(random.next() | 1);
-    terms.set_claim(random.one_in(4) ? "other" : "one");
+    terms.set_lock(random.one_in(4) ? "other" : "one");
     terms.set_ttl_ms(uint32_t(random.between(1'000, 2'000)));
     // A claim that outlives its process makes a restore wait for the operator.
     const bool may_outlive_process = random.one_in(expects_restores_ ? 5 : 2);
@@ -153,7 +153,7 @@ void Claimants::send_due_requests(size_t claimant_index) {
     if (const uint64_t lease = claimant.holder->take_due_wait(clock_us(claimant))) {
         pb::Request request;
         request.set_id(claimant.wait = ++requests_);
-        request.mutable_claim_wait()->set_lease_id(lease);
+        request.mutable_lock_wait()->set_lease_id(lease);
         sessions_.send_request(claimant.session, request);
     }
 }
@@ -225,7 +225,7 @@ void Claimants::fail(const std::string& violation) {
 void Claimants::check(Claimant& claimant) {
     if (claimant.holder->stage(clock_us(claimant)) != HolderStage::held) return;
     claimant.was_held = true;
-    const std::string& name = claimant.holder->terms().claim();
+    const std::string& name = claimant.holder->terms().lock();
     const uint64_t number = claimant.holder->fencing_number(),
                    secret = claimant.holder->terms().secret();
     const std::string subject = fmt::format("the claim {} with number {}", name, number);
@@ -241,7 +241,7 @@ void Claimants::check(Claimant& claimant) {
                          highest_numbers_[name]));
     highest_numbers_[name] = number;
     for (const Claimant& other : claimants_) {
-        if (&other != &claimant && relies_on_claim(other) && other.holder->terms().claim() == name)
+        if (&other != &claimant && relies_on_claim(other) && other.holder->terms().lock() == name)
             fail(fmt::format("I10: {} is held at the same time as number {}", subject,
                              other.holder->fencing_number()));
     }

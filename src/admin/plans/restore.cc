@@ -220,7 +220,7 @@ void Restore::collect_facts() {
 // The names only improve a message, so an error is ignored.
 void Restore::read_claims(RestoreTarget& target) const {
     pb::KvQuery query;
-    query.mutable_claims();
+    query.mutable_locks();
     pb::Request request;
     request.mutable_read()->set_level(pb::LEVEL_LOCAL);
     request.mutable_read()->set_query(query.SerializeAsString());
@@ -228,7 +228,7 @@ void Restore::read_claims(RestoreTarget& target) const {
     answer.ParseFromString(
         session_.send_once(target.name, request, Clock::now() + kRestoreNoticeInterval).result());
     for (const pb::KvLease& lease : answer.leases())
-        target.claims[lease.id()] = {lease.terms().claim(), lease.terms().holder()};
+        target.claims[lease.id()] = {lease.terms().lock(), lease.terms().holder()};
 }
 
 // ---- The requests

@@ -125,9 +125,9 @@ auto scan_maker(const assent_range_t* range) {
 auto lock_list_maker(const char* prefix) {
     return [=](Handle&, StoreRequest& made) {
         pb::KvQuery query;
-        query.mutable_claims()->set_prefix(prefix ? prefix : "");
+        query.mutable_locks()->set_prefix(prefix ? prefix : "");
         made = assent::lib::make_query_request(query);
-        return check_request(prefix, query.claims().prefix().size(), 0);
+        return check_request(prefix, query.locks().prefix().size(), 0);
     };
 }
 
@@ -151,7 +151,7 @@ cs_error_t add_lock(Handle& self, const assent_lock_options_t* options, assent_l
     if (options->ttl_ms && (options->ttl_ms < 1'000 || options->ttl_ms > 7 * 86'400'000))
         return invalid_argument("the TTL of a lock must be between one second and one week");
     pb::KvOpen terms;
-    terms.set_claim(options->name);
+    terms.set_lock(options->name);
     terms.set_holder(options->holder ? options->holder : "");
     terms.set_ends_with(pb::KvEndsWith(swap_ends_with(options->ends_with)));
     terms.set_ttl_ms(options->ttl_ms);
@@ -228,7 +228,7 @@ cs_error_t assent_scan_each(const assent_reply_t* reply, assent_item_fn_t each, 
             answer.position().size() >= ASSENT_POSITION_SIZE)
             return invalid_argument("'reply' is not a successful reply to assent_scan()");
         if (position) std::strcpy(position, answer.position().c_str());
-        for (const pb::KvPair& pair : answer.entries()) {
+        for (const pb::KvItem& pair : answer.entries()) {
             const assent_item_t item = view_item(pair.key(), &pair.value(), pair.version());
             if (each) each(&item, user);
         }
@@ -372,7 +372,7 @@ cs_error_t assent_locks_each(const assent_reply_t* reply,
             const pb::KvOpen& terms = lease.terms();
             const assent_lock_info_t info{sizeof info,
                                           assent_ends_with_t(swap_ends_with(terms.ends_with() & 3)),
-                                          terms.claim().c_str(),
+                                          terms.lock().c_str(),
                                           terms.holder().c_str(),
                                           lease.fencing_number(),
                                           terms.now_ms(),

@@ -149,7 +149,7 @@ void Claims::submit_due_requests(uint64_t claim_id, const std::shared_ptr<Holder
     }
     if (const uint64_t lease = holder->take_due_wait(boot_now_us())) {
         pb::Request request;
-        request.mutable_claim_wait()->set_lease_id(lease);
+        request.mutable_lock_wait()->set_lease_id(lease);
         requests_.submit(std::move(request), now + std::chrono::minutes(1),
                          [holder](pb::Reply&& reply) {
                              holder->handle_wait_reply(reply, boot_now_us());

@@ -139,7 +139,7 @@ uint64_t ClientRequests::submit(pb::Request&& request, Time deadline, Completion
     if (pending.request.ordered())
         ordered_writes_.emplace_hint(ordered_writes_.end(), id, &pending);
     bytes_ += payload_size(pending.request);
-    if (pending.request.has_claim_wait()) ++claim_waiter_count_;
+    if (pending.request.has_lock_wait()) ++claim_waiter_count_;
     if (pending.request.has_acks()) ++ack_wait_count_;
     if (repeat == AllowRetry::beyond_deadline && deadline != kNever)
         timers_.emplace(pending.report_at = std::exchange(pending.deadline, kNever), id);
@@ -657,7 +657,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     if (pending.outage_deadline != kNever) timers_.erase({pending.outage_deadline, it->first});
     if (pending.report_at != kNever) timers_.erase({pending.report_at, it->first});
     bytes_ -= payload_size(pending.request);
-    if (pending.request.has_claim_wait()) --claim_waiter_count_;
+    if (pending.request.has_lock_wait()) --claim_waiter_count_;
     if (pending.request.has_acks()) --ack_wait_count_;
     const CompletionFn done = std::move(pending.done);
     if (pending.request.ordered()) ordered_writes_.erase(it->first);

@@ -29,13 +29,13 @@ class Holder {
     // time.
     std::optional<std::string> take_due_write(int64_t now_us, uint64_t wall_ms);
     void handle_write_reply(const pb::Reply& reply, int64_t now_us);
-    // If a ClaimWaitRequest is due, returns the lease_id to use in it. Otherwise returns 0. The
+    // If a LockWaitRequest is due, returns the lease_id to use in it. Otherwise returns 0. The
     // caller must pass the reply to handle_wait_reply().
     uint64_t take_due_wait(int64_t now_us);
     void handle_wait_reply(const pb::Reply& reply, int64_t now_us);
     // Called when a new session is established. The cluster might have been restored from a backup,
     // so the lease's ID might now belong to another client's lease. A waiting holder therefore
-    // renews immediately, and ignores fencing numbers from ClaimWaitRequest replies until a renewal
+    // renews immediately, and ignores fencing numbers from LockWaitRequest replies until a renewal
     // has been confirmed.
     void note_new_session();
     // Returns the time at which the next request is due or the stage changes.
@@ -64,7 +64,7 @@ class Holder {
     bool outlives_process() const {
         return terms_.ends_with() == pb::KV_HOST || terms_.ends_with() == pb::KV_BOOT;
     }
-    bool is_granted() const { return id_ && (fencing_number_ || terms_.claim().empty()); }
+    bool is_granted() const { return id_ && (fencing_number_ || terms_.lock().empty()); }
     void handle_confirmed_write(const std::string& bytes, int64_t now_us);
     void record_fencing_number(uint64_t number, int64_t now_us);
     void end(pb::Code code, std::string reason);

@@ -31,7 +31,7 @@ uint64_t Locks::add(pb::KvOpen terms, Time deadline, std::function<void(uint64_t
     static std::atomic<uint64_t> last_id = 0;
     if (table_.size() >= kMaxClaims) return 0;
     const bool is_in_use = std::ranges::any_of(table_, [&terms](const auto& other) {
-        return other.second.terms.claim() == terms.claim();
+        return other.second.terms.lock() == terms.lock();
     });
     const uint64_t id = ++last_id;
     Lock& lock = table_.emplace(id, Lock{terms, deadline, std::move(on_changed)}).first->second;
@@ -59,7 +59,7 @@ std::optional<pb::Request> Locks::remove(uint64_t id) {
     if (lock.claim) lock.release = *client_.claims.release(lock.claim);
     // The oldest lock of the name is next, unless it has failed to acquire and is not removed yet.
     const auto next = std::ranges::find_if(table_, [&lock](const auto& other) {
-        return other.second.terms.claim() == lock.terms.claim();
+        return other.second.terms.lock() == lock.terms.lock();
     });
     if (next != table_.end() && !next->second.claim && next->second.state.stage == Stage::waiting)
         next->second.claim = client_.claims.acquire(next->second.terms);

@@ -161,7 +161,7 @@ StoreRequest make_txn_request(pb::KvTxn txn) {
     size_t number = 0;
     for (const pb::KvOp& op : txn.ops()) {
         has_changes = has_changes || op.kind() >= pb::KvOp::PUT;
-        compares_lock.set(++number, op.kind() == pb::KvOp::IF_CLAIM);
+        compares_lock.set(++number, op.kind() == pb::KvOp::IF_HELD);
     }
     const auto translate = [compares_lock](pb::Reply& reply) {
         set_error_from_txn_result(reply);

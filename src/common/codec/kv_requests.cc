@@ -114,7 +114,7 @@ Result<ScanAnswer> decode_scan(std::string_view answer) {
     out.index = Index(parsed.index());
     out.has_more = parsed.more();
     out.entries.reserve(size_t(parsed.entries_size()));
-    for (pb::KvPair& pair : *parsed.mutable_entries()) {
+    for (pb::KvItem& pair : *parsed.mutable_entries()) {
         out.entries.emplace_back(std::move(*pair.mutable_key()), std::move(*pair.mutable_value()));
     }
     return out;

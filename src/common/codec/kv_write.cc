@@ -91,7 +91,7 @@ Result<void> validate(const pb::KvOpen& open) {
         return Error{
             "a lease that is tied to a process, host or boot must be opened through assentd on "
             "the same host"};
-    if (open.claim().size() > kMaxClaimBytes) return Error{"a lock name must not exceed 256 bytes"};
+    if (open.lock().size() > kMaxClaimBytes) return Error{"a lock name must not exceed 256 bytes"};
     if (open.holder().size() > kMaxHolderBytes)
         return Error{"a holder name must not exceed 128 bytes"};
     return {};
@@ -108,7 +108,7 @@ Result<void> validate(const pb::KvTxn& txn) {
             return Error{"only a put operation can have a lease"};
         if (Result<void> result = validate_key(op.key()); !result) return result;
     }
-    if (!txn.open().claim().empty()) return Error{"a transaction cannot acquire a lock"};
+    if (!txn.open().lock().empty()) return Error{"a transaction cannot acquire a lock"};
     return txn.has_open() ? validate(txn.open()) : Result<void>();
 }
 

@@ -31,7 +31,7 @@ Permission required_permission(const pb::Request& request) {
         case pb::Request::kParticipants:
         case pb::Request::kIdentity: return Permission::status;
         case pb::Request::kRead:
-        case pb::Request::kClaimWait:
+        case pb::Request::kLockWait:
         case pb::Request::kMemberTable:
         case pb::Request::kWatch: return Permission::read;
         case pb::Request::kJoin:

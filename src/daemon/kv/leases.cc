@@ -73,9 +73,9 @@ Leases::LeaseState& Leases::add(pb::KvLease&& lease) {
     state.lease = std::move(lease);
     const pb::KvOpen& terms = state.lease.terms();
     update_charge(state);
-    leases_with_claim_ += !terms.claim().empty();
+    leases_with_claim_ += !terms.lock().empty();
     claims_held_ += state.lease.fencing_number() != 0;
-    queue_[{terms.claim(), state.lease.id()}] = &state;
+    queue_[{terms.lock(), state.lease.id()}] = &state;
     return state;
 }
 
@@ -83,10 +83,10 @@ Leases::LeaseState& Leases::add(pb::KvLease&& lease) {
 void Leases::remove(uint64_t secret) {
     const LeaseState& state = leases_by_secret_.at(secret);
     const pb::KvLease& lease = state.lease;
-    queue_.erase({lease.terms().claim(), lease.id()});
+    queue_.erase({lease.terms().lock(), lease.id()});
     store_.erase(lease_key(lease.id()));
     used_bytes(lease.terms()) -= state.charged_bytes;
-    leases_with_claim_ -= !lease.terms().claim().empty();
+    leases_with_claim_ -= !lease.terms().lock().empty();
     claims_held_ -= lease.fencing_number() != 0;
     changes_.push_back({LeaseChange::Kind::ended});
     changes_.back().lease.id = Index(lease.id());
@@ -97,7 +97,7 @@ void Leases::remove(uint64_t secret) {
 // lease's memory usage, which exceeds its size on disk. That covers its terms, a second copy of the
 // claim name, and the container nodes in this class and in LeaseKeeper.
 uint64_t Leases::charge_for(const pb::KvOpen& terms) const {
-    return 896 + terms.ByteSizeLong() + terms.claim().size();
+    return 896 + terms.ByteSizeLong() + terms.lock().size();
 }
 
 // The name of an attached key is charged twice, because it is stored in two containers. The key's
@@ -106,7 +106,7 @@ uint64_t Leases::charge_for(std::string_view key) const { return 208 + 2 * key.s
 
 // Returns the counter that a lease with these terms is charged to.
 uint64_t& Leases::used_bytes(const pb::KvOpen& terms) {
-    return terms.claim().empty() ? lease_bytes_ : claim_bytes_;
+    return terms.lock().empty() ? lease_bytes_ : claim_bytes_;
 }
 
 void Leases::update_charge(LeaseState& state) {
@@ -185,7 +185,7 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
         save(existing->second);
         return make_lease_result(existing->second.lease);
     }
-    const LeaseState* holder = find_first_in_queue(terms.claim());
+    const LeaseState* holder = find_first_in_queue(terms.lock());
     if (holder && terms.no_wait()) {
         pb::KvResult conflict = make_result(pb::KV_COMPARE_FAILED);
         conflict.set_fencing_number(holder->lease.fencing_number());
@@ -199,7 +199,7 @@ pb::KvResult Leases::open(const pb::KvOpen& terms, Index index, Opener opener) {
     lease.set_id(index.value);
     lease.set_renewal_index(index.value);
     lease.set_opened_by_txn(opener == Opener::txn);
-    if (!holder && !terms.claim().empty()) lease.set_fencing_number(fencing_number_);
+    if (!holder && !terms.lock().empty()) lease.set_fencing_number(fencing_number_);
     LeaseState& state = add(std::move(lease));
     save(state);
     return make_lease_result(state.lease);
@@ -243,7 +243,7 @@ std::vector<std::string> Leases::end(const pb::KvEnd& end) {
             if (next == keys_.end() || next->first != keys.back()) next = keys_.find(keys.back());
             next = erase_key(next);
         }
-        if (lease.fencing_number()) claims.push_back(lease.terms().claim());
+        if (lease.fencing_number()) claims.push_back(lease.terms().lock());
         remove(target.secret());
     }
     for (const std::string& claim : claims) {
@@ -298,9 +298,9 @@ uint64_t Leases::fencing_number_of(const std::string& claim) const {
     return holder ? holder->lease.fencing_number() : 0;
 }
 
-void Leases::list(const pb::KvClaims& query, bool with_secrets, pb::KvAnswer& answer) const {
+void Leases::list(const pb::KvLocks& query, bool with_secrets, pb::KvAnswer& answer) const {
     const Queue::key_type first(query.prefix(), 0),
-        last_shown(query.after_claim(), query.after_id());
+        last_shown(query.after_lock(), query.after_id());
     const Queue::key_type without_claim("", with_secrets ? 0 : UINT64_MAX);
     for (auto it = queue_.upper_bound(std::max({first, last_shown, without_claim}));
          it != queue_.end(); ++it) {

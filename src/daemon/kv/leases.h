@@ -58,7 +58,7 @@ class Leases {
     void end_unused_leases();
     // Returns the fencing number of the claim's holder, or 0 if the claim is free.
     uint64_t fencing_number_of(const std::string& claim) const;
-    void list(const pb::KvClaims& query, bool with_secrets, pb::KvAnswer& answer) const;
+    void list(const pb::KvLocks& query, bool with_secrets, pb::KvAnswer& answer) const;
 
     void take_changes(std::vector<LeaseChange>& changes);
     static std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms);

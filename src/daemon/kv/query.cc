@@ -94,11 +94,11 @@ Result<std::string> Machine::query(std::string_view request, Index applied) {
             const Scans::Scan cursor = find_or_start_scan(query.scan(), applied);
             return cursor.view ? read_page(query.scan(), cursor) : encode_scan_expired(applied);
         }
-        case pb::KvQuery::kClaims:
+        case pb::KvQuery::kLocks:
         case pb::KvQuery::kSecrets: {
             pb::KvAnswer answer;
             answer.set_index(applied.value);
-            leases_.list(query.has_claims() ? query.claims() : query.secrets(),
+            leases_.list(query.has_locks() ? query.locks() : query.secrets(),
                          is_secrets_query(request), answer);
             return answer.SerializeAsString();
         }
@@ -166,7 +166,7 @@ bool Machine::fill_page(const pb::KvScan& scan, KvStore::View& view, pb::KvAnswe
                       answer.set_more(true);
                       return false;
                   }
-                  pb::KvPair& pair = *answer.add_entries();
+                  pb::KvItem& pair = *answer.add_entries();
                   pair.set_key(key.data(), key.size());
                   pair.set_value(value.data(), value.size());
                   pair.set_version(version);

@@ -83,7 +83,7 @@ bool Machine::is_condition_met(const pb::KvOp& op) {
         case pb::KvOp::IF_VERSION:
             return read_record(op.key()).value_or(VersionedValue()).version == op.number();
         case pb::KvOp::IF_ABSENT: return !read_value(op.key());
-        case pb::KvOp::IF_CLAIM:
+        case pb::KvOp::IF_HELD:
             return op.number() && leases_.fencing_number_of(op.key()) == op.number();
         default: return true;
     }

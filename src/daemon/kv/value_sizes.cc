@@ -46,7 +46,7 @@ uint64_t ValueSizes::estimate_work(const Write& write) {
     for (const pb::KvOp& op : write.parsed->txn().ops()) {
         if (op.kind() == pb::KvOp::PUT) record_if_large(op.key(), op.value().size());
         if (op.kind() == pb::KvOp::PUT || op.kind() == pb::KvOp::DELETE ||
-            op.kind() == pb::KvOp::IF_CLAIM) {
+            op.kind() == pb::KvOp::IF_HELD) {
             ++other_operations;
         } else {
             work += estimate_size(op.key());

@@ -85,7 +85,7 @@ struct ClientServer::Session {
             // The replies to these requests are short, or have their own limit, so no space is
             // reserved for them. A reservation would be harmful, because a wait can last for
             // minutes and a lease renewal may depend on the new client ID.
-            case pb::Request::kClaimWait:
+            case pb::Request::kLockWait:
             case pb::Request::kIdentity:
             case pb::Request::kWatch:
             case pb::Request::kJoin:

@@ -68,7 +68,7 @@ struct OpSyntax {
 constexpr OpSyntax kOpSyntaxes[] = {{"if value", pb::KvOp::IF_VALUE, " VALUE"},
                                     {"if version", pb::KvOp::IF_VERSION, " NUMBER"},
                                     {"if absent", pb::KvOp::IF_ABSENT, ""},
-                                    {"if lock", pb::KvOp::IF_CLAIM, " NUMBER"},
+                                    {"if lock", pb::KvOp::IF_HELD, " NUMBER"},
                                     {"get", pb::KvOp::GET, ""},
                                     {"version", pb::KvOp::GET_VERSION, ""},
                                     {"put", pb::KvOp::PUT, " VALUE"},

@@ -233,7 +233,7 @@ class ClaimHandle {
                 const LeaseOwner* owner = nullptr)
         : terms_(terms), session_(context.session), client_(context.client()), owner_(owner),
           is_nested_(is_inside_lock(session_.group, terms.name)) {
-        open_request_.set_claim(terms.name);
+        open_request_.set_lock(terms.name);
         open_request_.set_holder(terms.holder);
         open_request_.set_ttl_ms(uint32_t(terms.ttl_s * 1000));
         open_request_.set_ends_with(lease_scope);
@@ -362,7 +362,7 @@ pb::KvAnswer fetch_leases(const std::string& prefix, Context& context, bool with
                           bool needs_all_pages = true) {
     pb::KvAnswer listing;
     pb::KvQuery query;
-    pb::KvClaims& filter = with_secrets ? *query.mutable_secrets() : *query.mutable_claims();
+    pb::KvLocks& filter = with_secrets ? *query.mutable_secrets() : *query.mutable_locks();
     filter.set_prefix(prefix);
     for (;;) {
         const pb::Reply reply = context.send_read(query.SerializeAsString());
@@ -374,7 +374,7 @@ pb::KvAnswer fetch_leases(const std::string& prefix, Context& context, bool with
                 "application");
         listing.MergeFrom(page);
         if (!needs_all_pages || !page.more() || page.leases().empty()) return listing;
-        filter.set_after_claim(page.leases().rbegin()->terms().claim());
+        filter.set_after_lock(page.leases().rbegin()->terms().lock());
         filter.set_after_id(page.leases().rbegin()->id());
     }
 }
@@ -392,7 +392,7 @@ Json claims_to_json(const pb::KvAnswer& listing) {
     Json claims = Json::array();
     for (const pb::KvLease& lease : listing.leases()) {
         Json item = Json::object();
-        if (lease.fencing_number()) add_bytes(item, "name", lease.terms().claim());
+        if (lease.fencing_number()) add_bytes(item, "name", lease.terms().lock());
         if (lease.fencing_number()) item["fencing_number"] = lease.fencing_number();
         add_bytes(item, "holder", lease.terms().holder());
         item["node"] = number_or_null(lease.terms().owner().node());
@@ -504,7 +504,7 @@ struct Lock : Command {
     Output release(Context& context) const {
         const pb::KvAnswer listing =
             fetch_leases(terms.name, context, /*with_secrets=*/true, /*needs_all_pages=*/false);
-        if (listing.leases().empty() || listing.leases(0).terms().claim() != terms.name)
+        if (listing.leases().empty() || listing.leases(0).terms().lock() != terms.name)
             return make_plain_error(ExitCode::no_such_key,
                                     fmt::format("the lock {} is not held", terms.name));
         const pb::KvOpen& held = listing.leases(0).terms();
@@ -619,14 +619,14 @@ struct ListLeases : Command {
         for (const pb::KvLease& lease : listing.leases()) {
             const pb::KvOpen& terms = lease.terms();
             const uint32_t node = terms.owner().node();
-            rows.push_back({format_lease(terms.secret()), escape_text(terms.claim()),
+            rows.push_back({format_lease(terms.secret()), escape_text(terms.lock()),
                             escape_text(terms.holder()), node ? context.names().name(node) : "-",
                             fmt::format("{} s", terms.ttl_ms() / 1000), lease_scope_name(lease)});
             Json& item = leases.emplace_back(Json{{"lease", format_lease(terms.secret())},
                                                   {"node", number_or_null(node)},
                                                   {"ttl_ms", terms.ttl_ms()},
                                                   {"ends_with", lease_scope_name(lease)}});
-            add_bytes(item, "lock", terms.claim());
+            add_bytes(item, "lock", terms.lock());
             add_bytes(item, "holder", terms.holder());
         }
         return {leases.empty() ? "no leases exist\n" : format_table(rows), {{"leases", leases}}};
@@ -686,7 +686,7 @@ Output list_claims(const std::string& prefix, Context& context) {
     std::vector<TableRow> rows{{"LOCK", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
     for (const pb::KvLease& lease : listing.leases()) {
         const uint32_t node = lease.terms().owner().node();
-        rows.push_back({lease.fencing_number() ? escape_text(lease.terms().claim()) : "",
+        rows.push_back({lease.fencing_number() ? escape_text(lease.terms().lock()) : "",
                         lease.fencing_number() ? std::to_string(lease.fencing_number()) : "waiting",
                         escape_text(lease.terms().holder()),
                         node ? context.names().name(node) : "-",

@@ -180,8 +180,8 @@ LeaseKeeper::Hooks BuiltInDriver::make_lease_hooks() {
 }
 
 bool BuiltInDriver::handle_request(uint64_t session, pb::Request& request) {
-    if (request.has_claim_wait()) leases_.wait_for_claim(session, request);
-    return request.has_claim_wait();
+    if (request.has_lock_wait()) leases_.wait_for_claim(session, request);
+    return request.has_lock_wait();
 }
 
 bool BuiltInDriver::is_urgent(const std::vector<DecidedEntry>& entries) const {

@@ -192,7 +192,7 @@ void LeaseKeeper::wait_for_claim(uint64_t session, const pb::Request& request) {
     const Waiter waiter{session, request.id(), ports_.clock.raw_us() + int64_t(wait_ms) * 1000};
     if (waiters_.size() >= kMaxWaiters)
         return reply(waiter, pb::BUSY, 0, "too many clients are waiting for locks on this node");
-    const Index id(request.claim_wait().lease_id());
+    const Index id(request.lock_wait().lease_id());
     waiters_.emplace(id, waiter);
     hooks_.request_apply(id);
     notify_waiters(id, id);

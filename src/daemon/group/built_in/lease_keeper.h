@@ -43,7 +43,7 @@ class LeaseKeeper {
     void on_write_finished();
     void tick();
 
-    // Handles a ClaimWait request. Replies when the claim is granted, the lease ends, or the
+    // Handles a LockWait request. Replies when the claim is granted, the lease ends, or the
     // request times out.
     void wait_for_claim(uint64_t session, const pb::Request& request);
     void on_session_closed(uint64_t session);

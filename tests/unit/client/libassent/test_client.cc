@@ -409,7 +409,7 @@ TEST(Client, RenewalOvertakesQueuedWrites) {
     opened.set_fencing_number(1);
     server.will_return_once(opened.SerializeAsString());
     pb::KvOpen terms;
-    terms.set_claim("x");
+    terms.set_lock("x");
     const uint64_t claim = test_client.client.claims.acquire(terms);
     ASSERT_TRUE(test_client.client.run(long_deadline(), [&] {
         return test_client.client.claims.state(claim)->stage == Holder::Stage::held;

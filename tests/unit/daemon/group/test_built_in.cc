@@ -431,7 +431,7 @@ TEST(LeaseKeeperTest, CountsNoTimeDuringAnOutageOrAPause) {
     EXPECT_EQ(expiry_count, 1u);
 }
 
-TEST(ClaimWait, DivergedStoreGrantsNoClaim) {
+TEST(LockWait, DivergedStoreGrantsNoClaim) {
     struct Replies : FakeEnvironment {
         void reply(uint64_t, const pb::Reply& reply) override { codes.push_back(reply.code()); }
         std::vector<pb::Code> codes;
@@ -446,7 +446,7 @@ TEST(ClaimWait, DivergedStoreGrantsNoClaim) {
     granted.lease.fencing_number = 7;
     keeper.on_applied(Index(1), {granted});
     pb::Request request;
-    request.mutable_claim_wait()->set_lease_id(1);
+    request.mutable_lock_wait()->set_lease_id(1);
     keeper.wait_for_claim(1, request);
     is_diverged = true;
     keeper.wait_for_claim(1, request);

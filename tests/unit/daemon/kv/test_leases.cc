@@ -19,7 +19,7 @@ pb::KvOpen make_terms(uint64_t secret, const std::string& claim = {}) {
     pb::KvOpen terms;
     terms.set_secret(secret);
     terms.set_ttl_ms(10'000);
-    terms.set_claim(claim);
+    terms.set_lock(claim);
     return terms;
 }
 
@@ -216,7 +216,7 @@ TEST_F(LeasesTest, TxnReadsStateBeforeItsOwnWrites) {
     EXPECT_TRUE(done.items(0).has_value() && done.items(0).value().empty());
     EXPECT_EQ(
         write(encode_txn({op(Op::DELETE, "a"), op(Op::IF_VALUE, "b", "")})).failed_operation(), 2u);
-    EXPECT_EQ(write(encode_txn({op(Op::IF_CLAIM, "nobody's", "", 0)})).failed_operation(), 1u);
+    EXPECT_EQ(write(encode_txn({op(Op::IF_HELD, "nobody's", "", 0)})).failed_operation(), 1u);
     EXPECT_EQ(get("a"), "1");
 }
 

@@ -225,7 +225,7 @@ TEST_F(ClientServerTest, WaitsForClaimsDoNotDelayReads) {
     start_server(options());
     const Fd fd = open_session();
     pb::ClientFrame frame;
-    frame.mutable_request()->mutable_claim_wait();
+    frame.mutable_request()->mutable_lock_wait();
     for (uint64_t id = 1; id <= 100; ++id) {
         frame.mutable_request()->set_id(id);
         send(fd, framed(frame));
