@@ -42,7 +42,7 @@ generated = $(all_protos:.proto=.pb.cc) $(all_protos:.proto=.pb.h)
 EXTRA_DIST += $(all_protos)
 # The client protocol, for clients that do not use libassent.
 protodir = $(includedir)/assent/proto
-proto_DATA = proto/client.proto proto/host.proto proto/kv.proto proto/machine.proto
+proto_DATA = proto/client.proto proto/kv.proto proto/machine.proto
 CLEANFILES += $(generated)
 
 proto/%.pb.cc proto/%.pb.h: $(top_srcdir)/proto/%.proto
