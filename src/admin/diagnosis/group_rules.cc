@@ -201,8 +201,8 @@ class GroupRules {
         for (const status::Participant& voter : status_.voters)
             if (voter.health == Health::silent && status::has_node(ends, voter.node)) return;
         for (const Finding& finding : found_)
-            if (finding.id == "no-link" && finding.nodes == ends) return;
-        add({"no-link", warning,
+            if (finding.id == "no-connection" && finding.nodes == ends) return;
+        add({"no-connection", warning,
              fmt::format("assentd has no TCP connection between {}{}", describe_nodes(names_, ends),
                          reason.empty() ? "" : " (" + reason + ")"),
              "Check that its port (5407) is open, and that it responds at both ends", ends});
@@ -454,7 +454,7 @@ class GroupRules {
         };
         for (const char* id : {"no-corosync", "disk-hung", "device-silent", "arbiter-on-node"})
             if (is_known(id)) return;
-        if (escalate({"member-unhealthy", "disk-full", "no-link", "diverged", "non-voters"},
+        if (escalate({"member-unhealthy", "disk-full", "no-connection", "diverged", "non-voters"},
                      warning) ||
             std::ranges::any_of(found_, is_absent_voter) ||
             std::ranges::any_of(found_, is_arbiter_warning) || escalate({"catching-up"}, warning))
@@ -515,7 +515,7 @@ class GroupRules {
                 if (escalate({"disk-full"}, severity)) return;
                 break;
             case ASSENT_CAUSE_NO_CONNECTION:
-                if (escalate({"no-link"}, severity)) return;
+                if (escalate({"no-connection"}, severity)) return;
                 break;
             case ASSENT_CAUSE_APPLICATIONS_UNAVAILABLE:
             case ASSENT_CAUSE_MASTER_APPLICATION_UNAVAILABLE:

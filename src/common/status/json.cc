@@ -46,7 +46,7 @@ constexpr std::array kNames<Health>{"unknown",
                                     "diverged",
                                     "offline",
                                     "silent",
-                                    "no link",
+                                    "no connection",
                                     "different ledger",
                                     "different history",
                                     "rolled back"};
@@ -233,7 +233,7 @@ void visit(auto& field, Status& value) {
     field("ledger_damage", value.ledger_damage)("disk_stalled", value.is_disk_stalled);
     field("lacks_confirmed_writes", value.lacks_confirmed_writes)("losses", value.losses);
     field("quarantined", value.quarantined)("replaced_data", value.replaced_data);
-    field("mismatch", value.mismatch)("links", value.links)("replication", value.replication);
+    field("mismatch", value.mismatch)("connections", value.links)("replication", value.replication);
     field("application", value.application)("ledger", value.ledger);
     field("backlog", value.backlog);
     field("leases", value.leases, kOmitIfEmpty)("locks", value.claims, kOmitIfEmpty);

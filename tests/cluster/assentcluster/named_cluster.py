@@ -32,7 +32,7 @@ def make_hosts_file():
 
 def peer_addresses(host):
     """Returns the IP addresses of a host's peer connections. Raises LookupError if one is down."""
-    links = (host.status() or {}).get("links")
+    links = (host.status() or {}).get("connections")
     if not links or not all(link["up"] for link in links):
         raise LookupError(f"peer connections of {NAMES[host.node]}: {links}")
     return {link["address"].rsplit(":", 1)[0].strip("[]") for link in links}

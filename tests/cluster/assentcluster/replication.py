@@ -39,7 +39,7 @@ def wait_connections(cluster, up):
     """Waits until all peer connections are up, or until all are down."""
     for host in cluster:
         wait_for(
-            lambda host=host: {link["up"] for link in host.status()["links"]} == {up},
+            lambda host=host: {link["up"] for link in host.status()["connections"]} == {up},
             30,
             f"the connections of node {host.node} to be {'up' if up else 'down'}",
             interval=0.1,

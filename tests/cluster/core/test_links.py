@@ -108,7 +108,7 @@ def link_addresses(host):
     """
     Returns the addresses of the host's peer connections. Raises LookupError unless all are up.
     """
-    links = host.status()["links"]
+    links = host.status()["connections"]
     if not all(link["up"] for link in links):
         raise LookupError(f"node {host.node}: {links}")
     return {link["address"] for link in links}
@@ -295,7 +295,7 @@ def test_tls_hides_writes_and_mismatch_is_reported():
         wait_for(
             lambda: any(
                 link["node"] == 3 and "has 'tls: on', but the peer does not" in link["reason"]
-                for link in cluster[1].status()["links"]
+                for link in cluster[1].status()["connections"]
                 if not link["up"]
             ),
             30,

@@ -143,7 +143,7 @@ def test_ring_carries_no_data_or_keys_after_a_reload_has_removed_its_cipher(tls)
         settings_master = master.ctl("status", group="_settings").json["master"]
         cut_off = cluster.others(master.node, settings_master)[0]
         cluster.switch.cut(cut_off.node, "side")
-        wait_for(lambda: not any(link["up"] for link in cut_off.status()["links"]), 30, "the cut")
+        wait_for(lambda: not any(c["up"] for c in cut_off.status()["connections"]), 30, "the cut")
         for command in commands:
             assert not is_seen_on_ring(master, command)
 
@@ -229,9 +229,9 @@ def test_node_without_connections_lags_while_the_path_is_tcp(size, victim, mode)
         others = cluster.others(lagging.node)
         for host in others:
             cluster.switch.cut(lagging.node, "side", peer=host.node)
-        wait_for(lambda: not any(link["up"] for link in lagging.status()["links"]), 30, "the cut")
+        wait_for(lambda: not any(c["up"] for c in lagging.status()["connections"]), 30, "the cut")
         master = find_master(others)
-        assert "no-link" in find_outage_risks(master)
+        assert "no-connection" in find_outage_risks(master)
         with Load(cluster, clients=8, rate=20, value_bytes=30_000, nodes=[master.node]) as load:
             wait_path(master, "tcp", "over_budget" if mode == "auto" else "configured")
             sent, writes = count_knet_bytes(master, lagging), len(load.confirmed())
@@ -276,7 +276,7 @@ def test_without_tcp_only_the_master_serves_clients(mode):
             follower.ctl("get", "k", timeout=1),
         ):
             assert result.rc != 0, str(result)
-        assert "no-link" in master.ctl("check").out
+        assert "no-connection" in master.ctl("check").out
 
         master.daemon.kill()
         successor = find_master(cluster.others(master.node))

@@ -51,7 +51,7 @@ def put(host, value):
 def wait_alone(host):
     def is_alone():
         status = host.status()
-        return status["view"]["members"] == [host.node] and not status["links"][0]["up"]
+        return status["view"]["members"] == [host.node] and not status["connections"][0]["up"]
 
     wait_for(is_alone, 30, f"node {host.node} to lose its peer")
 

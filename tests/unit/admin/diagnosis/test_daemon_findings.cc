@@ -167,7 +167,7 @@ TEST(Findings, ReportsMissingConnectionToCorosyncMember) {
     TestFacts observed = healthy_cluster();
     observed.status.view.online_nodes = {1, 2, 3};
     observed.status.links = {make_link(2, true), make_link(3, false), make_link(4, false)};
-    EXPECT_EQ(finding_ids(observed), Ids{"no-link"});
+    EXPECT_EQ(finding_ids(observed), Ids{"no-connection"});
     EXPECT_EQ(find_problems(observed)[0].cause,
               "assentd has no TCP connection between node 1 and node 3.");
 }

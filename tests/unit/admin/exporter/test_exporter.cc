@@ -19,7 +19,8 @@ Json healthy_status() {
         R"({"node": 1, "master": 1, "state": "master", "can_write": true, "quorate": true,
         "tolerated_failures": 1,
         "sessions": 4, "version": "1.0", "cluster_id": "c1", "view": {"members": [1, 2, 3]},
-        "writes": {"confirmed": 1000}, "links": [{"node": 2, "up": true}, {"node": 3, "up": true}],
+        "writes": {"confirmed": 1000},
+        "connections": [{"node": 2, "up": true}, {"node": 3, "up": true}],
         "latency": {"write": {"count": 10, "sum_us": 5000,
                               "buckets_us": [[512, 7], [1024, 9]]}}})");
     for (const char* name : {"alpha", "beta", "gamma"}) {
@@ -198,7 +199,7 @@ TEST(ExporterPage, ShowsTheSameFindingsAsTheMetrics) {
     EXPECT_HAS(render_single_sample(make_sample(status)), "<h1>DEGRADED");
     EXPECT_HAS(render_single_sample(make_sample(status)), "alpha and beta (wrong key)");
     EXPECT_EQ(count_occurrences(render_open_metrics(status),
-                                R"(id="no-link",severity="warning"} 1)"),
+                                R"(id="no-connection",severity="warning"} 1)"),
               1u);
 }
 

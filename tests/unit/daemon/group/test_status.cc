@@ -127,6 +127,7 @@ TEST(Status, JsonHasDocumentedFields) {
                                                     "cluster_id",
                                                     "cluster_name",
                                                     "config_problem",
+                                                    "connections",
                                                     "critical_nodes",
                                                     "dead_paths",
                                                     "disk_stalled",
@@ -144,7 +145,6 @@ TEST(Status, JsonHasDocumentedFields) {
                                                     "latency",
                                                     "ledger",
                                                     "ledger_damage",
-                                                    "links",
                                                     "losses",
                                                     "master",
                                                     "master_changes",
@@ -174,7 +174,7 @@ TEST(Status, JsonHasDocumentedFields) {
     EXPECT_EQ(j["node"], 1);
     EXPECT_EQ(j["state"], "master");
     EXPECT_EQ(j["reason"], "");
-    Json link = j["links"][0];
+    Json link = j["connections"][0];
     EXPECT_EQ(link["round_trip"]["count"], 0);
     link.erase("round_trip");
     EXPECT_EQ(link, (Json{{"node", 2},
@@ -186,7 +186,7 @@ TEST(Status, JsonHasDocumentedFields) {
                           {"reason", ""},
                           {"key_source", "corosync"},
                           {"small_packets", false}}));
-    EXPECT_EQ(j["links"][1]["reason"], "10.0.0.3:5407: no PONG");
+    EXPECT_EQ(j["connections"][1]["reason"], "10.0.0.3:5407: no PONG");
     EXPECT_EQ(j["quorate"], true);
     EXPECT_EQ(j["epoch"], 4);
     EXPECT_EQ(j["master"], 1);
@@ -215,7 +215,7 @@ TEST(Status, JsonHasDocumentedFields) {
     EXPECT_EQ(j["voters"][2]["application"], "offline");
     ASSERT_EQ(j["observers"].size(), 1u);
     EXPECT_EQ(j["observers"][0]["node"], 4);
-    EXPECT_EQ(j["observers"][0]["application"], "no link");
+    EXPECT_EQ(j["observers"][0]["application"], "no connection");
 }
 
 TEST(Status, ReportsReplicationModeAndPaths) {
