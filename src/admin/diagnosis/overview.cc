@@ -256,7 +256,6 @@ std::string to_json(const Overview& overview) {
               {"time_ms", overview.time_ms},
               {"status", to_string(overview.state)},
               {"summary", overview.summary},
-              {"has_serious_findings", overview.state != State::healthy},
               {"findings", convert_findings(overview.findings)}};
     for (const char* list : {"nodes", "arbiters", "groups", "events"}) json[list] = Json::array();
     for (const Overview::Host& host : overview.hosts) {

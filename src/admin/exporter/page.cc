@@ -124,7 +124,7 @@ Html render_connection_cell(const Status& status, const Participant& participant
     for (const status::Link& link : status.links) {
         if (link.node != participant.node) continue;
         if (!link.is_up) return render_cell("Connection", "down", "", "bad");
-        std::string text = link.key_source == status::KeySource::none ? "up, not encrypted" : "up";
+        std::string text = link.is_encrypted ? "up" : "up, not encrypted";
         if (link.has_small_packets) text += ", drops large packets";
         return render_cell("Connection", text, link.address);
     }

@@ -118,8 +118,8 @@ void check_target(const RestoreFacts& facts, const RestoreTarget& target, Plan& 
     }
     // A node with a master receives the remaining writes once they have stopped.
     const bool can_save_all =
-        target.has_state() &&
-        (target.status->can_read || application.applied >= target.assessment.unsaved_index());
+        target.has_state() && (target.status->can_read ||
+                               target.status->index.applied >= target.assessment.unsaved_index());
     std::ranges::move(list_risks(target, can_save_all ? pb::RISK_UNSAVED_WRITES : 0),
                       std::back_inserter(plan.refusals));
     if (target.has_state() && !facts.is_directory_writable) {
@@ -225,7 +225,7 @@ Plan plan_import(const status::Status& status, const std::string& directory,
         plan.refuse(checks::kNoData,
                     "an import or a restore of the group is unfinished. Repeat that command on its "
                     "node, or pass its file to 'assentctl restore'");
-    } else if (!status.application.awaits_import && status.ancestor && status.application.applied) {
+    } else if (!status.application.awaits_import && status.ancestor && status.index.applied) {
         return plan;
     } else if (!status.application.awaits_import) {
         plan.refuse(

@@ -23,7 +23,6 @@ template <>
 constexpr std::array kNames<FaultKind>{"unknown",        "switch-failed", "method-failed",
                                        "results-differ", "state-invalid", "state-discarded",
                                        "task-failed"};
-template <> constexpr std::array kNames<KeySource>{"unknown", "corosync", "none"};
 template <> constexpr std::array kNames<ReplicationMode>{"unknown", "auto", "cpg", "tcp"};
 template <> constexpr std::array kNames<ReplicationPath>{"unknown", "cpg", "tcp"};
 template <>
@@ -94,7 +93,7 @@ void visit(auto& field, Participant& value) {
     field("address", value.address, kOmitIfEmpty)("version", value.version, kOmitIfEmpty);
     field("ledger_id", value.ledger_id)("votes", value.votes)("present", value.is_present);
     field("durable", value.durable)("accepted", value.accepted)("lag", value.lag);
-    field("per_second", value.entries_per_second)("seconds_left", value.seconds_left);
+    field("entries_per_second", value.entries_per_second)("seconds_left", value.seconds_left);
     field("loading", value.loading)("bytes_per_second", value.bytes_per_second);
     field("application", value.health);
     field("application_version", value.application_version, kOmitIfEmpty)("disk", value.disk);
@@ -114,7 +113,7 @@ void visit(auto& field, Arbiter& value) {
 }
 void visit(auto& field, Link& value) {
     field("node", value.node)("up", value.is_up)("address", value.address)("reason", value.reason);
-    field("key_source", value.key_source)("small_packets", value.has_small_packets);
+    field("encrypted", value.is_encrypted)("small_packets", value.has_small_packets);
     field("sent_bytes", value.sent_bytes)("received_bytes", value.received_bytes);
     field("failures", value.failures)("round_trip", value.round_trip);
 }
@@ -128,7 +127,7 @@ void visit(auto& field, Application::Fault& value) {
 }
 void visit(auto& field, Application& value) {
     field("kind", value.kind)("state", value.state)("reason", value.reason);
-    field("applied", value.applied)("durable", value.durable)("format", value.format, kOmitIfEmpty);
+    field("durable", value.durable)("format", value.format, kOmitIfEmpty);
     field("checkpoint_overdue", value.is_checkpoint_overdue, kOmitIfEmpty);
     field("awaits_import", value.awaits_import, kOmitIfEmpty);
     field("lacks_snapshots", value.lacks_snapshots, kOmitIfEmpty);

@@ -25,7 +25,6 @@ using Nodes = std::vector<uint32_t>;
 enum class NodeState : uint8_t { unknown, master, follower, candidate, observer, waiting };
 enum class DiskState : uint8_t { unknown, healthy, slow, nearly_full };
 enum class ApplicationKind : uint8_t { unknown, kv, attached, subscribers, settings };
-enum class KeySource : uint8_t { unknown, corosync, none };
 // The values equal those of assent_fault_kind_t.
 enum class FaultKind : uint8_t {
     unknown,
@@ -113,7 +112,7 @@ struct Link {
     uint32_t node = 0;
     bool is_up = false, has_small_packets = false;
     std::string address, reason;
-    KeySource key_source = KeySource::unknown;
+    bool is_encrypted = true;
     uint64_t sent_bytes = 0, received_bytes = 0, failures = 0;
     Histogram round_trip;
 };
@@ -123,7 +122,7 @@ struct Application {
     ApplicationKind kind = ApplicationKind::unknown;
     Health state = Health::unknown;
     std::string reason;
-    uint64_t applied = 0, durable = 0;
+    uint64_t durable = 0;
     uint32_t format = 0;
     bool is_checkpoint_overdue = false;
     // The application has existing data that `assentctl group import` has not imported.

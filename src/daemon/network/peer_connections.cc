@@ -274,7 +274,7 @@ std::vector<status::Link> PeerConnections::states() const {
         link.has_small_packets = peer->uses_small_segments();
         link.address = link.is_up ? peer->address().text() : "";
         link.reason = link.is_up ? "" : peer->last_error;
-        link.key_source = options_.tls ? status::KeySource::corosync : status::KeySource::none;
+        link.is_encrypted = bool(options_.tls);
         link.sent_bytes = peer->traffic.sent_bytes;
         link.received_bytes = peer->traffic.received_bytes;
         link.failures = peer->traffic.failures;

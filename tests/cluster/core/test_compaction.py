@@ -44,7 +44,7 @@ def has_loaded_snapshot(host):
     return (
         status
         and status["application"]["state"] == "healthy"
-        and status["application"]["applied"] > 2500
+        and status["index"]["applied"] > 2500
     )
 
 

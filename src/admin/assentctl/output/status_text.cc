@@ -192,7 +192,7 @@ std::string format_replication_line(const status::Status& status) {
 std::string format_application_lines(const status::Status& status) {
     const status::Application& application = status.application;
     std::string text = fmt::format("application: {}, {}, applied {}\n", to_string(application.kind),
-                                   to_string(application.state), application.applied);
+                                   to_string(application.state), status.index.applied);
     if (!application.reason.empty())
         text += "             " + escape_text(application.reason) + "\n";
     if (!application.active_version) return text;
@@ -220,7 +220,7 @@ std::string format_status(const status::Status& status, bool use_color) {
         "can read:    " + format_yes_or_no(status.can_read, status.reason, use_color);
     text += format_fault_tolerance_line(status) + format_arbiter_lines(status) +
             format_replication_line(status);
-    if (std::ranges::count(status.links, status::KeySource::none, &status::Link::key_source))
+    if (std::ranges::count(status.links, false, &status::Link::is_encrypted))
         text += "connections: not encrypted (tls: off)\n";
     text += fmt::format("master:      {}{}, epoch {}\n",
                         status.master ? status.names.describe(status.master) : "none",

@@ -94,7 +94,7 @@ void Reporter::fill_status(status::Status& out) const {
     out.index.durable = durability_.durable_index().value;
     out.index.stored = outcomes_.stored_index().value;
     out.index.confirmed = outcomes_.confirm_index().value;
-    out.index.applied = out.application.applied = application_.applied_index().value;
+    out.index.applied = application_.applied_index().value;
     out.writes.confirmed = outcomes_.counters().confirmed;
     out.writes.cancelled = outcomes_.counters().cancelled;
     // A write that waits for space also seems to be stalled.

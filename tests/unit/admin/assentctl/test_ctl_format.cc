@@ -149,7 +149,7 @@ const char* const kStatus =
   "durable":42,"accepted":42,"lag":0,"application":"healthy"},
 {"node":2,"ledger_id":"a2","votes":1,"present":true,
   "durable":null,"accepted":null,"lag":null,"application":"healthy"}],
-"observers":[],"application":{"kind":"kv","state":"healthy","applied":40},
+"observers":[],"application":{"kind":"kv","state":"healthy"},
 "writes":{"confirmed":5,"cancelled":0,"unknown":1},"reads":{"master":1,"forwarded":2,"local":3}})";
 
 // Returns the status line that starts with `title`, or an empty string if there is none.

@@ -15,7 +15,7 @@ class PlanRestore : public testing::Test {
         status_.can_read = status_.can_write = true;
         status_.application.kind = ApplicationKind::attached;
         status_.application.state = status::Health::healthy;
-        status_.index.applied = status_.application.applied = 90;
+        status_.index.applied = 90;
         target_.assessment.set_risks(pb::RISK_UNSAVED_WRITES);
         target_.assessment.set_last_index(100);
         target_.assessment.set_unsaved_index(100);
@@ -123,7 +123,7 @@ TEST_F(PlanRestore, NodeWithoutMasterMustHaveAllWrites) {
     status_.can_read = status_.can_write = false;
     target_.assessment.set_unsaved_node(3);
     expect_refusal("unsaved-data", "on node 3");
-    status_.application.applied = 100;
+    status_.index.applied = 100;
     EXPECT_EQ(list_failed_checks(), "");
 }
 

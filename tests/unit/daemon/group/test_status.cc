@@ -40,7 +40,7 @@ status::Status sample() {
     s.index = {1, 50, 49, 48, 47, 46};
     s.writes = {30, 2, 8};
     s.reads = {5, 6, 7};
-    s.links = {{2, true, false, "10.0.0.2:5407", "", status::KeySource::corosync, 0, 0, 0, {}},
+    s.links = {{2, true, false, "10.0.0.2:5407", "", true, 0, 0, 0, {}},
                {3, false, false, "", "10.0.0.3:5407: no PONG", {}, 0, 0, 0, {}}};
     s.latency.write.last_minute = {100, 200};
     s.ledger.fsync_p99_us = 300;
@@ -53,7 +53,6 @@ status::Status sample() {
     s.observers = {make_participant(4, 10, 40)};
     s.observers[0].health = status::Health::no_link;
     s.application.kind = status::ApplicationKind::kv;
-    s.application.applied = 46;
     WriteAvailability availability;
     availability.can_write = availability.can_read = true;
     availability.critical_nodes = {NodeId(1), NodeId(2)};
@@ -184,7 +183,7 @@ TEST(Status, JsonHasDocumentedFields) {
                           {"up", true},
                           {"address", "10.0.0.2:5407"},
                           {"reason", ""},
-                          {"key_source", "corosync"},
+                          {"encrypted", true},
                           {"small_packets", false}}));
     EXPECT_EQ(j["connections"][1]["reason"], "10.0.0.3:5407: no PONG");
     EXPECT_EQ(j["quorate"], true);
@@ -198,18 +197,19 @@ TEST(Status, JsonHasDocumentedFields) {
               Json::parse(
                   R"({"first":1,"last":50,"durable":49,"stored":48,"confirmed":47,"applied":46})"));
     EXPECT_EQ(j["application"],
-              Json::parse(
-                  R"({"kind":"kv","state":"healthy","reason":"","applied":46,"durable":0})"));
+              Json::parse(R"({"kind":"kv","state":"healthy","reason":"","durable":0})"));
     EXPECT_EQ(j["writes"], Json::parse(R"({"confirmed":30,"cancelled":2,"unknown":8})"));
     EXPECT_EQ(j["reads"], Json::parse(R"({"master":5,"forwarded":6,"local":7})"));
     ASSERT_EQ(j["voters"].size(), 3u);
     EXPECT_EQ(j["voters"][0],
               Json::parse(R"({"node":1,"name":"alpha","ledger_id":"000000000000ab01","votes":1,
-        "present":true,"durable":51,"accepted":50,"lag":0,"per_second":null,"bytes_per_second":null,"seconds_left":null,
+        "present":true,"durable":51,"accepted":50,"lag":0,"entries_per_second":null,
+        "bytes_per_second":null,"seconds_left":null,
         "loading":null,"application":"healthy","disk":"","sync_us":null,
         "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][1], Json::parse(R"({"node":2,"ledger_id":"000000000000ab02","votes":1,
-        "present":true,"durable":41,"accepted":40,"lag":10,"per_second":null,"bytes_per_second":null,"seconds_left":null,
+        "present":true,"durable":41,"accepted":40,"lag":10,"entries_per_second":null,
+        "bytes_per_second":null,"seconds_left":null,
         "loading":null,"application":"hung","disk":"nearly full","sync_us":null,
         "disk_us":null,"application_us":null,"ack_us":null})"));
     EXPECT_EQ(j["voters"][2]["application"], "offline");
@@ -237,19 +237,19 @@ Json measure(CatchUpMeter& meter, int64_t now_us, const status::Participant& par
 
 TEST(Status, EstimatesCatchUpTime) {
     CatchUpMeter meter;
-    EXPECT_TRUE(
-        measure(meter, 10'000'000, make_participant(2, 1'000, 9'000))["per_second"].is_null());
+    EXPECT_TRUE(measure(meter, 10'000'000, make_participant(2, 1'000, 9'000))["entries_per_second"]
+                    .is_null());
     EXPECT_FALSE(meter.is_due(10'900'000)) << "the sampling interval has not elapsed yet";
     EXPECT_TRUE(meter.is_due(12'000'000));
     Json row = measure(meter, 12'000'000, make_participant(2, 5'000, 6'000));
-    EXPECT_EQ(row["per_second"], 2'000);
+    EXPECT_EQ(row["entries_per_second"], 2'000);
     EXPECT_EQ(row["seconds_left"], 4) << "the lag is 6,000 and shrinks by 1,500 per second";
     row = measure(meter, 14'000'000, make_participant(2, 17'000, 5'000));
-    EXPECT_EQ(row["per_second"], 6'000);
+    EXPECT_EQ(row["entries_per_second"], 6'000);
     EXPECT_EQ(row["seconds_left"], 0) << "the lag consists of writes in flight";
     status::Participant unknown = make_participant(2, 18'000, 0);
     unknown.accepted.reset();
-    EXPECT_TRUE(measure(meter, 16'000'000, unknown)["per_second"].is_null());
+    EXPECT_TRUE(measure(meter, 16'000'000, unknown)["entries_per_second"].is_null());
 }
 
 TEST(Status, EstimatesSnapshotTransferTime) {
