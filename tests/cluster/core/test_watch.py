@@ -140,10 +140,10 @@ def test_watch_reports_keys_deleted_with_their_lease():
         host = cluster.others(master.node)[0]
         with assentctl_watch(host, "app/") as live:
 
-            def deletions() -> list[tuple[str, str]]:
+            def deletions() -> list[tuple[str, bool]]:
                 events = map(json.loads, live.lines())
                 return [
-                    (event["key"], event["cause"]) for event in events if event["write"] == "del"
+                    (event["key"], event["has_expired"]) for event in events if event["write"] == "del"
                 ]
 
             assert master.ctl("put", "--lease", "1", "app/expired", "v", timeout=20).rc == 0
@@ -158,7 +158,7 @@ def test_watch_reports_keys_deleted_with_their_lease():
             assert master.ctl("cas", "--create", "app/kept", "loser", timeout=20).rc == 108
             assert master.put("app/last", "v", timeout=20).rc == 0
             wait_for(lambda: "app/last" in live.lines()[-1], 30, "the last write")
-            assert deletions() == [("app/expired", "lease"), ("app/a", "lease"), ("app/b", "lease")]
+            assert deletions() == [("app/expired", True), ("app/a", True), ("app/b", True)]
 
         # Stop after the first key of the ended lease, and resume with the second key.
         rows = watch_rows(host, "--from", "1", "--positions", "--limit", "7", "app/")

@@ -78,7 +78,7 @@ std::string format_event_line(const assent_member_event_t& event, const char* na
                            process.pid, escape_text(detail));
     Json json{{"schema", 1},
               {"index", event.index},
-              {"number", number_or_null(event.fencing_number)},
+              {"fencing_number", number_or_null(event.fencing_number)},
               {"event", name},
               {"may_be_repeated", event.may_be_repeated != 0},
               {"node", number_or_null(process.node)},

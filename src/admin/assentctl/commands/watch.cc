@@ -126,7 +126,7 @@ std::string format_key_change(const pb::KeyChange& change, const LineFormat& for
         add_bytes(json, "value", change.value());
         json["version"] = change.version();
     }
-    if (change.has_expired()) json["cause"] = "lease";
+    if (change.has_expired()) json["has_expired"] = true;
     if (change.has_more()) json["has_more"] = true;
     return format_json_line(change.index(), json, format);
 }
