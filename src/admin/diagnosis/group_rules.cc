@@ -397,7 +397,7 @@ class GroupRules {
             own && own->application.state == health && !own->application.reason.empty();
         // A client can cause rejections with invalid writes.
         const bool is_serving = health == Health::rejecting || health == Health::slow;
-        add(quote_message({"member-unhealthy",
+        add(quote_message({"node-unhealthy",
                            is_serving || !participant.is_voter ? advice : warning,
                            is_serving ? "The copy of $GROUPS on $NODES is impaired"
                                       : "$NODES cannot serve $GROUPS",
@@ -454,7 +454,7 @@ class GroupRules {
         };
         for (const char* id : {"no-corosync", "disk-hung", "device-silent", "arbiter-on-node"})
             if (is_known(id)) return;
-        if (escalate({"member-unhealthy", "disk-full", "no-connection", "diverged", "non-voters"},
+        if (escalate({"node-unhealthy", "disk-full", "no-connection", "diverged", "non-voters"},
                      warning) ||
             std::ranges::any_of(found_, is_absent_voter) ||
             std::ranges::any_of(found_, is_arbiter_warning) || escalate({"catching-up"}, warning))
@@ -519,7 +519,7 @@ class GroupRules {
                 break;
             case ASSENT_CAUSE_APPLICATIONS_UNAVAILABLE:
             case ASSENT_CAUSE_MASTER_APPLICATION_UNAVAILABLE:
-                if (!has_rejecting_voter() && escalate({"member-unhealthy"}, severity)) return;
+                if (!has_rejecting_voter() && escalate({"node-unhealthy"}, severity)) return;
                 break;
             default: break;
         }

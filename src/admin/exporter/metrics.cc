@@ -177,7 +177,7 @@ void write_availability_metrics(MetricsWriter& out) {
     out.add_group_metric("can_read", "1 if a linearizable read through this node would succeed.",
                          &Status::can_read);
     out.add_group_metric("quorate", "1 if corosync is quorate on this node.", &Status::is_quorate);
-    out.add_group_metric("survivable_losses",
+    out.add_group_metric("tolerated_failures",
                          "Number of additional node failures that the cluster can tolerate.",
                          &Status::tolerated_failures);
     out.add_group_metric(
@@ -300,7 +300,7 @@ void write_lease_metrics(MetricsWriter& out) {
 void write_participant_latency(MetricsWriter& out, const std::string& component,
                                std::optional<status::Percentiles> Participant::*field,
                                const char* help) {
-    out.declare("member_" + component + "_seconds", help);
+    out.declare("participant_" + component + "_seconds", help);
     out.for_each_participant([&](const Status&, const Participant& participant) {
         if (!(participant.*field)) return;
         out.add_value(to_seconds((participant.*field)->p50_us), format_label("percentile", "50"));
@@ -309,45 +309,45 @@ void write_participant_latency(MetricsWriter& out, const std::string& component,
 }
 
 void write_participant_metrics(MetricsWriter& out) {
-    out.declare("member_info", "Name, version and state of a node.");
+    out.declare("participant_info", "Name, version and state of a node.");
     out.for_each_participant([&](const Status&, const Participant& participant) {
         out.add_value(1, format_label("name", participant.name) + "," +
                              format_label("version", participant.version) + "," +
                              format_label("state", to_string(participant.health)));
     });
-    out.add_participant_metric("member_present", "1 if the node is reachable from this node.",
+    out.add_participant_metric("participant_present", "1 if the node is reachable from this node.",
                                &Participant::is_present);
-    out.add_participant_metric("member_votes",
+    out.add_participant_metric("participant_votes",
                                "Number of votes that the node has; 0 for an observer.",
                                [](const Participant& participant) {
                                    return participant.is_voter ? participant.votes : 0;
                                });
-    out.add_participant_metric("member_healthy",
+    out.add_participant_metric("participant_healthy",
                                "1 if the node and its application can accept writes.",
                                [](const Participant& participant) {
                                    return participant.health == status::Health::healthy;
                                });
-    out.add_participant_metric("member_lag_entries",
+    out.add_participant_metric("participant_lag_entries",
                                "Number of the master's entries that the node has not accepted yet.",
                                [](const Participant& participant) {
                                    return participant.is_present ? participant.lag : std::nullopt;
                                });
     out.add_participant_metric(
-        "member_disk_full",
+        "participant_disk_full",
         "1 if the node's disk is nearly full or its ledger has reached its quota.",
         [](const Participant& participant) {
             return participant.disk == status::DiskState::nearly_full;
         });
     out.add_participant_metric(
-        "member_disk_slow",
+        "participant_disk_slow",
         "1 if the node's disk is much slower than the disks of the other nodes.",
         [](const Participant& participant) { return participant.disk == status::DiskState::slow; });
-    out.declare("member_is_bottleneck",
+    out.declare("participant_is_bottleneck",
                 "1 if the master reports that this node is delaying writes.");
     out.for_each_participant([&](const Status& status, const Participant& participant) {
         out.add_value(status.bottleneck && status.bottleneck->node == participant.node);
     });
-    out.declare("member_in_sync",
+    out.declare("participant_in_sync",
                 "1 if the node is in the in-sync set, meaning that the arbiters would allow it "
                 "to continue alone.");
     out.for_each_participant([&](const Status& status, const Participant& participant) {

@@ -219,10 +219,10 @@ def test_applications_stopped_on_different_nodes_are_reported():
         for host in site.cluster:
             site.wait_write(host.node, "kv")
             site.wait_text(host.node, "No node is in sync for all groups")
-            wait_outage_risks(host, "no-fault-tolerance", "member-unhealthy")
+            wait_outage_risks(host, "no-fault-tolerance", "node-unhealthy")
         site.servers[1, "etcd1"].start()
         for host in site.cluster:
-            wait_outage_risks(host, "member-unhealthy")
+            wait_outage_risks(host, "node-unhealthy")
 
 
 def test_idle_cluster_notices_arbiter_that_cannot_store():

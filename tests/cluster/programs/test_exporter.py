@@ -347,7 +347,7 @@ def test_prometheus_scrapes_metrics_and_raises_alerts():
             assert master.put("k", number).rc == 0
         wait_for_samples('count(assent_writes_total{outcome="confirmed"} == 5) == 2')
         wait_for_samples(
-            "sum(assent_write_duration_seconds_count) == 5 and sum(assent_member_in_sync) == 2"
+            "sum(assent_write_duration_seconds_count) == 5 and sum(assent_participant_in_sync) == 2"
         )
         for expression in dashboard_queries():
             wait_for_samples(expression)

@@ -175,7 +175,7 @@ def test_stopped_services_appear_in_all_views():
         jobs.add_arbiter(operator, arbiter)
 
         operator.ctl(alpha, "group add rooms application=attached")
-        wait_views(cluster, "member-unhealthy")
+        wait_views(cluster, "node-unhealthy")
 
 
 @pytest.mark.time_limit(300)

@@ -205,7 +205,7 @@ TEST(Findings, NamesTheAbsentApplicationThatCostsTheRedundancy) {
     for (status::Participant& voter : observed.status.voters)
         voter.health = status::Health::healthy;
     observed.status.voters[1].health = status::Health::absent;
-    ASSERT_EQ(finding_ids(observed), Ids{"member-unhealthy"});
+    ASSERT_EQ(finding_ids(observed), Ids{"node-unhealthy"});
     EXPECT_TRUE(find_problems(observed)[0].remedy.starts_with("Start the application"));
 }
 

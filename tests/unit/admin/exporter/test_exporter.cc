@@ -121,12 +121,12 @@ TEST(ExporterMetrics, ReportsOverdueCheckpoint) {
 TEST(ExporterMetrics, OmitsUnknownValues) {
     const std::string text =
         render_open_metrics(status_with(R"({"/voters/1/lag": null, "/voters/2/present": false})"));
-    EXPECT_EQ(count_occurrences(text, "\nassent_member_lag_entries{"), 1u);
+    EXPECT_EQ(count_occurrences(text, "\nassent_participant_lag_entries{"), 1u);
     EXPECT_HAS(text,
-               "\nassent_member_disk_seconds{cluster=\"c\",group=\"kv\",node=\"2\",percentile="
+               "\nassent_participant_disk_seconds{cluster=\"c\",group=\"kv\",node=\"2\",percentile="
                "\"99\"} 0.0015\n");
-    EXPECT_LACKS(text, "\nassent_member_ack_seconds");
-    EXPECT_LACKS(text, "\nassent_member_in_sync");
+    EXPECT_LACKS(text, "\nassent_participant_ack_seconds");
+    EXPECT_LACKS(text, "\nassent_participant_in_sync");
     const std::string down = render_node_metrics({{}, "daemon unreachable"}, Format::open_metrics);
     EXPECT_HAS(down, "\nassent_up{cluster=\"c\"} 0\n");
     EXPECT_EQ(count_occurrences(down, "\nassent_"), 2u);
@@ -137,11 +137,11 @@ TEST(ExporterMetrics, NodeWithReplacedDiskIsReportedOnce) {
     const std::string text =
         render_open_metrics(status_with(R"({"/voters/2/present": false, "/in_sync": [1, 2],
         "/observers": [{"node": 3, "votes": 1, "present": true, "application": "behind"}]})"));
-    EXPECT_EQ(count_occurrences(text, "\nassent_member_present{"), 3u);
-    EXPECT_HAS(text, "\nassent_member_present{cluster=\"c\",group=\"kv\",node=\"3\"} 1\n");
-    EXPECT_HAS(text, "\nassent_member_votes{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
-    EXPECT_HAS(text, "\nassent_member_in_sync{cluster=\"c\",group=\"kv\",node=\"2\"} 1\n");
-    EXPECT_HAS(text, "\nassent_member_in_sync{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
+    EXPECT_EQ(count_occurrences(text, "\nassent_participant_present{"), 3u);
+    EXPECT_HAS(text, "\nassent_participant_present{cluster=\"c\",group=\"kv\",node=\"3\"} 1\n");
+    EXPECT_HAS(text, "\nassent_participant_votes{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
+    EXPECT_HAS(text, "\nassent_participant_in_sync{cluster=\"c\",group=\"kv\",node=\"2\"} 1\n");
+    EXPECT_HAS(text, "\nassent_participant_in_sync{cluster=\"c\",group=\"kv\",node=\"3\"} 0\n");
 }
 
 // Returns a status with many different problems, so that the page displays each string of the
