@@ -174,12 +174,12 @@ def test_switch_without_an_absent_voter_needs_force():
         tenants.replicas.by_node[3].kill()
         broken.daemon.stop()
         tenants.deploy(1, "Migrating")
-        tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing", code=78)
+        tenants.run_ctl(1, "machine", "upgrade", "--force=absent-nodes", code=78)
         tenants.deploy(2, "Migrating")
         refusal = tenants.run_ctl(1, "machine", "upgrade", code=107, as_json=False).err
-        assert "--force=nodes-missing" in refusal, refusal
+        assert "--force=absent-nodes" in refusal, refusal
         assert (
-            tenants.run_ctl(1, "machine", "upgrade", "--force=nodes-missing").json["version"] == 2
+            tenants.run_ctl(1, "machine", "upgrade", "--force=absent-nodes").json["version"] == 2
         )
         create(client, "a")
 

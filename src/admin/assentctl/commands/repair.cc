@@ -18,12 +18,12 @@ void require_unforced(const pb::Reply& reply, const admin::Check& check,
 }
 
 struct Bootstrap : Command {
-    static constexpr admin::Check kNodesMissing{"nodes-missing"};
+    static constexpr admin::Check kAbsentNodes{"absent-nodes"};
     admin::Consent consent;
     bool has_changed = false;
 
     void declare(Arguments& arguments) override {
-        arguments.add_force(consent, {kNodesMissing}).help +=
+        arguments.add_force(consent, {kAbsentNodes}).help +=
             ", and bootstrap with the nodes that are online; run this on only one node";
     }
     Output run(Context& context) override {
@@ -31,13 +31,13 @@ struct Bootstrap : Command {
         const admin::Session& session = context.session;
         // The settings come first, because they determine the other groups.
         if (admin::read_local_settings(session).settings().version() <= 1) {
-            require_unforced(bootstrap(session, kSettingsGroup), kNodesMissing,
+            require_unforced(bootstrap(session, kSettingsGroup), kAbsentNodes,
                              "cannot bootstrap the cluster");
             admin::wait_for_settings(session, admin::read_settings(session).version());
         }
         for (const std::string& group : session.select_groups(session.deadline())) {
             const pb::Reply reply = bootstrap(session, group);
-            require_unforced(reply, kNodesMissing, "cannot bootstrap " + describe_group(group));
+            require_unforced(reply, kAbsentNodes, "cannot bootstrap " + describe_group(group));
             output.text += fmt::format("done: group {}: {}\n", group, reply.reason());
             output.json["groups"][group] = reply.reason();
         }
@@ -49,7 +49,7 @@ struct Bootstrap : Command {
     // node may be the one that performs the bootstrap.
     pb::Reply bootstrap(const admin::Session& session, const std::string& group) {
         pb::Request request;
-        request.mutable_bootstrap()->set_force(consent.overrides(kNodesMissing));
+        request.mutable_bootstrap()->set_force(consent.overrides(kAbsentNodes));
         pb::Reply reply = session.send_once(group, request, session.deadline());
         const std::set temporary{pb::NEEDS_FORCE, pb::OTHER_ERROR, pb::BUSY, pb::NO_MAJORITY};
         while (temporary.contains(reply.code()) && admin::pause_before_retry(session.deadline())) {

@@ -406,11 +406,11 @@ struct Keys : Command {
 };
 
 struct Upgrade : Command {
-    static constexpr admin::Check kOldClients{"old-clients"}, kNodesMissing{"nodes-missing"};
+    static constexpr admin::Check kOldClients{"old-clients"}, kAbsentNodes{"absent-nodes"};
     admin::Consent consent;
 
     void declare(Arguments& arguments) override {
-        arguments.add_force(consent, {kOldClients, kNodesMissing});
+        arguments.add_force(consent, {kOldClients, kAbsentNodes});
     }
 
     Output run(Context& context) override {
@@ -496,7 +496,7 @@ struct Upgrade : Command {
         }
         if (!target.absent_nodes.empty()) {
             plan.refuse(
-                kNodesMissing,
+                kAbsentNodes,
                 fmt::format("no replica runs on {}, which '{} status' shows. After a switch, "
                             "only version {} of the program could serve the group there",
                             target.absent_nodes, ctl, target.version));
