@@ -27,7 +27,7 @@ using Json = nlohmann::ordered_json;
 
 constexpr const char* kCommandsHelp =
     "Commands:\n"
-    "  status, list    show the clusters, their in-sync sets, and the effect of stopping the "
+    "  status          show the clusters, their in-sync sets, and the effect of stopping the "
     "arbiter\n"
     "  report          print the status, the logs and the state of this host for troubleshooting\n"
     "  token           print a token with which 'assentctl arbiter add' adds one cluster\n"
@@ -117,7 +117,7 @@ void fill_token_request(const Arguments& arguments, pb::ArbiterControl& request)
 pb::ArbiterControl build_request(const Arguments& arguments) {
     const std::vector<std::string>& command = arguments.command;
     pb::ArbiterControl request;
-    if (command.size() == 1 && (command[0] == "status" || command[0] == "list"))
+    if (command == std::vector<std::string>{"status"})
         request.set_status(true);
     else if (command == std::vector<std::string>{"token"})
         fill_token_request(arguments, request);
