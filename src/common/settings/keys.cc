@@ -233,8 +233,8 @@ const Setting* find_setting(std::string_view key) {
 
 bool is_valid_group_name(std::string_view name) {
     // These names would collide with the status keys below "runtime.assent.".
-    constexpr std::string_view kReserved[] = {"pid", "version", "updated_ms", "config_problem",
-                                              "device"};
+    constexpr std::string_view kReserved[] = {"pid",    "version", "updated_ms", "config_problem",
+                                              "device", "health"};
     return name.size() <= 32 && consists_of(name, "-_") && std::islower(uint8_t(name[0])) &&
            std::ranges::none_of(name, [](unsigned char c) { return std::isupper(c); }) &&
            !name.starts_with("assent-") && !std::ranges::count(kReserved, name) &&

@@ -182,6 +182,7 @@ TEST(DaemonConfig, InvalidValueErrorNamesKeyAndRange) {
     EXPECT_TRUE(
         contains_text(config_error({{"groups", "a b c d e f g h i j k l m n o p q"}}), "1 to 16"));
     EXPECT_TRUE(contains_text(config_error({{"groups", "port"}}), "is not reserved"));
+    EXPECT_TRUE(contains_text(config_error({{"groups", "health"}}), "is not reserved"));
 }
 
 TEST(DaemonConfig, InvalidChoiceErrorListsValidValues) {
