@@ -1,4 +1,5 @@
-// A JSON value for state machines. <assent/machine.hpp> includes this file.
+// A JSON value for state machines. <assent/machine.hpp> includes this file. This interface is
+// provisional, so any release may change it.
 #ifndef ASSENT_JSON_HPP
 #define ASSENT_JSON_HPP
 

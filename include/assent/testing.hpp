@@ -1,4 +1,5 @@
-// Tests a state machine without a daemon, in any test framework:
+// Tests a state machine without a daemon, in any test framework. This interface is provisional, so
+// any release may change it.
 //
 //     assent::TestCluster<Pool> cluster;
 //     EXPECT_EQ(cluster.call(&Pool::allocate, "alice", 60), "192.0.2.1");
