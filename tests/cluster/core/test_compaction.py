@@ -42,9 +42,7 @@ def wait_compacted_past(hosts, index):
 def has_loaded_snapshot(host):
     status = host.status()
     return (
-        status
-        and status["application"]["state"] == "healthy"
-        and status["index"]["applied"] > 2500
+        status and status["application"]["state"] == "healthy" and status["index"]["applied"] > 2500
     )
 
 

@@ -143,7 +143,9 @@ def test_watch_reports_keys_deleted_with_their_lease():
             def deletions() -> list[tuple[str, bool]]:
                 events = map(json.loads, live.lines())
                 return [
-                    (event["key"], event["has_expired"]) for event in events if event["write"] == "del"
+                    (event["key"], event["has_expired"])
+                    for event in events
+                    if event["write"] == "del"
                 ]
 
             assert master.ctl("put", "--lease", "1", "app/expired", "v", timeout=20).rc == 0

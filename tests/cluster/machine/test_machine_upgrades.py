@@ -178,9 +178,7 @@ def test_switch_without_an_absent_voter_needs_force():
         tenants.deploy(2, "Migrating")
         refusal = tenants.run_ctl(1, "machine", "upgrade", code=107, as_json=False).err
         assert "--force=absent-nodes" in refusal, refusal
-        assert (
-            tenants.run_ctl(1, "machine", "upgrade", "--force=absent-nodes").json["version"] == 2
-        )
+        assert tenants.run_ctl(1, "machine", "upgrade", "--force=absent-nodes").json["version"] == 2
         create(client, "a")
 
         broken.daemon.start()
