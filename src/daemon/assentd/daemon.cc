@@ -216,7 +216,11 @@ void Daemon::open_groups() {
         return report;
     };
     const auto summarize = [this] {
-        if (is_closed_) return wire::NodeSummary();
+        // A host may never learn that its removal was completed.
+        const auto* intent =
+            settings::find_intent(keeper_.settings().document, cluster_->local.value);
+        if (is_closed_ || (intent && intent->state() >= pb::NodeIntent::LEAVING))
+            return wire::NodeSummary();
         wire::NodeSummary summary{{}, host_reports_->verdict()};
         for (const Node& node : cluster_->nodes) summary.names[node.id.value] = node.name;
         return summary;
