@@ -703,7 +703,7 @@ class TestNames(unittest.TestCase):
         names = find_in_header("assent.h", r"\(\*(\w+)(?<!_t)\)\(assent_handle_t")
         self.assertEqual(names - set(dir(Application)), {"connection", "writable"})
         in_cpp = find_in_header("assent.hpp", r"\)>\s+(\w+);")
-        self.assertEqual(in_cpp - names, {"member_event"})
+        self.assertEqual(in_cpp, names)
 
     def test_structures(self) -> None:
         for name in "Entry Receipt Reply State WriteId".split():

@@ -151,7 +151,7 @@ Json status_with_many_problems() {
         R"({"/can_write": false, "/reason": "r", "/config_problem": "c", "/quarantined": ["f"],
         "/in_sync": [1], "/application": {"reason": "r"}, "/voters/0/application": "hung",
         "/voters/1/disk": "slow", "/dead_paths": [[2, 3]], "/bottleneck": {"node": 2, "reason": "r"},
-        "/links/0/address": "a", "/links/1": {"node": 3, "up": false, "reason": "r"},
+        "/connections/0/address": "a", "/connections/1": {"node": 3, "up": false, "reason": "r"},
         "/arbiters": [{"address": "a", "reachable": false}],
         "/voter_changes": [{"node": 2, "change": "c", "waits_for": "w"}]})");
 }
@@ -195,7 +195,8 @@ TEST(ExporterEscaping, ToleratesStatusFieldsOfUnexpectedTypes) {
 TEST(ExporterPage, ShowsTheSameFindingsAsTheMetrics) {
     EXPECT_HAS(render_single_sample(make_sample(healthy_status())), "<h1>HEALTHY");
     const Json status = status_with(
-        R"({"/links/0/up": false, "/links/0/reason": "wrong key", "/links/1/up": false})");
+        R"({"/connections/0/up": false, "/connections/0/reason": "wrong key",
+        "/connections/1/up": false})");
     EXPECT_HAS(render_single_sample(make_sample(status)), "<h1>DEGRADED");
     EXPECT_HAS(render_single_sample(make_sample(status)), "alpha and beta (wrong key)");
     EXPECT_EQ(count_occurrences(render_open_metrics(status),
@@ -213,7 +214,7 @@ TEST(ExporterPage, DrawsOnlyConnectionsWithAKnownState) {
     using Counts = std::vector<size_t>;
     EXPECT_EQ(count_lines("{}"), (Counts{2, 0, 0}));
     EXPECT_EQ(count_lines(R"({"/master": 2})"), (Counts{2, 1, 0}));
-    EXPECT_EQ(count_lines(R"({"/master": null, "/links/1/up": false})"), (Counts{0, 1, 1}));
+    EXPECT_EQ(count_lines(R"({"/master": null, "/connections/1/up": false})"), (Counts{0, 1, 1}));
     EXPECT_EQ(count_lines(R"({"/dead_paths": [[2, 3]]})"), (Counts{2, 0, 1}));
 }
 
