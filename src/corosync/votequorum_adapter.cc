@@ -76,7 +76,7 @@ int Votequorum::read_counts(VoteCounts& counts) {
     // Node ID 0 selects the local node.
     const cs_error_t error = votequorum_getinfo(handle_, 0, &info);
     if (error != CS_OK) return error;
-    counts = {info.node_expected_votes, info.highest_expected, info.quorum, info.total_votes};
+    counts = {info.node_expected_votes, info.quorum, info.total_votes};
     counts.device.assign(info.qdevice_name, ::strnlen(info.qdevice_name, sizeof info.qdevice_name));
     counts.device_votes = info.qdevice_votes;
     counts.is_device_registered = info.flags & VOTEQUORUM_INFO_QDEVICE_REGISTERED;

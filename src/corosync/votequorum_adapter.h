@@ -15,8 +15,6 @@ namespace assent {
 // The vote counts as votequorum reports them on this host.
 struct VoteCounts {
     uint32_t expected = 0;
-    // The highest expected_votes of any member.
-    uint32_t highest_expected_votes = 0;
     uint32_t quorum = 0;
     // The votes of all members, plus the quorum device's votes if it casts them on this node.
     uint32_t total = 0;

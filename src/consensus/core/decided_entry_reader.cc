@@ -28,7 +28,6 @@ void DecidedEntryReader::announce(const DecidedIndexes& announcement) {
 }
 
 void DecidedEntryReader::apply_announcement(const DecidedIndexes& announcement) {
-    latest_announcement_ = std::max(latest_announcement_, announcement);
     while (!undecided_.empty() && undecided_.front()->index <= announcement.confirm) {
         EntryPtr entry = std::move(undecided_.front());
         undecided_.pop_front();

@@ -33,8 +33,6 @@ class DecidedEntryReader {
 
     // Returns the index up to which all entries are decided.
     Index decided_index() const { return decided_index_; }
-    // Returns the highest announced indexes that have taken effect, or {0, 0}.
-    const DecidedIndexes& latest_announcement() const { return latest_announcement_; }
     // Returns the entries that are not decided yet, in index order.
     const std::deque<EntryPtr>& undecided() const { return undecided_; }
 
@@ -43,7 +41,6 @@ class DecidedEntryReader {
 
     Index decided_index_;
     Index last_read_index_;
-    DecidedIndexes latest_announcement_;
     DecidedIndexes pending_announcement_;
     std::deque<EntryPtr> undecided_;
     // The pending CANCEL entries, keyed by the index that they cancel.

@@ -265,7 +265,7 @@ TEST(Nodelist, ExtractsLinkAddressFromMemberKey) {
 
 // Returns the vote counts for three nodes and a quorum device with two votes.
 VoteCounts counts(uint32_t quorum) {
-    VoteCounts c{5, 5, quorum, 5, kDeviceName, 2};
+    VoteCounts c{5, quorum, 5, kDeviceName, 2};
     c.is_device_voting = true;
     return c;
 }

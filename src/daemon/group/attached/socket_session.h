@@ -135,7 +135,6 @@ class SocketSession final : public ApplicationSession {
     // Continues after `index` without delivering entries. Only valid before the first delivery, and
     // only if no confirmed write is skipped.
     void skip_to(Index index) { delivered_index_ = index; }
-    bool is_strict() const { return max_pending_ == 1; }
     bool supports_snapshots() const override { return supports_snapshots_; }
     void begin_save() override;
     Index last_equivalent_index(Index saved_index) const override;

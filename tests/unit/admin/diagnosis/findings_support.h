@@ -62,7 +62,7 @@ inline TestFacts healthy_cluster(uint32_t nodes = 3) {
     observed.file_conf = conf(int(nodes));
     observed.running_conf = observed.file_conf;
     (*observed.running_conf)["nodelist.local_node_pos"] = "0";
-    observed.votes = VoteCounts{nodes, nodes, nodes / 2 + 1};
+    observed.votes = VoteCounts{nodes, nodes / 2 + 1};
     observed.node = observed.status.node = 1;
     observed.status.can_write = observed.status.is_quorate = true;
     for (uint32_t i = 1; i <= nodes; i++) {

@@ -144,8 +144,7 @@ TEST(Findings, ReportsQuorumDeviceThatDoesNotVote) {
     set_key(observed, "quorum.device.model", "net");
     set_key(observed, "quorum.device.votes", "1");
     set_key(observed, "quorum.expected_votes", "4");
-    observed.votes = VoteCounts{
-        .expected = 4, .highest_expected_votes = 4, .quorum = 3, .total = 3, .device_votes = 1};
+    observed.votes = VoteCounts{.expected = 4, .quorum = 3, .total = 3, .device_votes = 1};
     EXPECT_EQ(finding_ids(observed), Ids{"device-silent"});
     observed.votes->is_device_voting = true;
     EXPECT_EQ(finding_ids(observed), Ids());
@@ -160,13 +159,13 @@ TEST(Findings, SingleNodeNeedsNoVoteOfItsDevice) {
 
 TEST(Findings, ReportsQuorumThatRemainsFromLargerCluster) {
     TestFacts observed = healthy_cluster();
-    observed.votes = VoteCounts{3, 3, 3, 3};
+    observed.votes = VoteCounts{3, 3, 3};
     EXPECT_EQ(finding_ids(observed), Ids{"expected-votes"});
 }
 
 TEST(Findings, ReportsQuorumThatAnOperatorHasLowered) {
     TestFacts observed = healthy_cluster();
-    observed.votes = VoteCounts{1, 1, 1, 1};
+    observed.votes = VoteCounts{1, 1, 1};
     ASSERT_EQ(finding_ids(observed), Ids{"expected-votes"});
     EXPECT_EQ(find_problems(observed)[0].severity, Severity::danger);
 }
