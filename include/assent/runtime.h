@@ -423,7 +423,8 @@ cs_error_t assent_subscribers_list(assent_handle_t handle, const char* cpg_name,
 /**
  * A level of assent_read(3) that waits for no disk. A quorum confirms the mastership as for a
  * linearizable read, but the master's application may not have applied all confirmed writes yet. It
- * has applied those of earlier masters if its `role` callback has reported mastership.
+ * has received the others in `prepare`, and has applied those of earlier masters if its `role`
+ * callback has reported mastership.
  */
 #define ASSENT_READ_MASTERSHIP ((assent_read_level_t)6)
 

@@ -354,7 +354,9 @@ DispatchedHandle::DispatchedFn LedgerReplica::make_dispatch_handler() {
 
 void LedgerReplica::handle_prepare(const assent_entry_t* entry) {
     parsed_entries_.erase(entry->index);
-    const Status status = parsed_entries_.try_emplace(entry->index, *entry).first->second.status;
+    const ParsedEntry& parsed = parsed_entries_.try_emplace(entry->index, *entry).first->second;
+    const Status status = parsed.status;
+    if (status.is_ok()) machine_->note_prepared_entry(entry->index, *parsed.message);
     if (parsed_entries_.size() > kMaxParsedEntries) parsed_entries_.erase(entry->index);
     if (!status.is_ok())
         (void)assent_reject(application_.get(), entry->prepare_token, status.message.c_str());

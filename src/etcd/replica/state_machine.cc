@@ -58,6 +58,16 @@ std::vector<pb::ExpireLease> StateMachine::take_expiries(size_t limit) {
     return expiries;
 }
 
+void StateMachine::note_prepared_entry(uint64_t index, const pb::Entry& entry) {
+    std::erase_if(revocation_indexes_,
+                  [this](const auto& item) { return item.second <= position_.applied; });
+    for (const pb::Command& command : entry.commands()) {
+        if (!command.has_revoke()) continue;
+        uint64_t& highest_index = revocation_indexes_[command.revoke().id()];
+        highest_index = std::max(highest_index, index);
+    }
+}
+
 pb::LeaseAnswer StateMachine::answer_lease_query(const pb::LeaseQuery& query, bool may_renew) {
     pb::LeaseAnswer answer;
     answer.set_revision(store_.revision());
@@ -88,6 +98,9 @@ pb::LeaseAnswer StateMachine::answer_lease_query(const pb::LeaseQuery& query, bo
 // the new history.
 bool StateMachine::can_renew_in_memory(const pb::Lease& lease, const pb::Caller& caller) const {
     if (!is_short(lease) || expiring_leases_.contains(lease.id())) return false;
+    const auto revocation = revocation_indexes_.find(lease.id());
+    if (revocation != revocation_indexes_.end() && revocation->second > position_.applied)
+        return false;
     if (!lease.renewal_index() || !has_revision_of(history_)) return false;
     pb::Command command;
     *command.mutable_caller() = caller;

@@ -5,6 +5,7 @@
 
 #include <functional>
 #include <string>
+#include <unordered_map>
 #include <unordered_set>
 
 #include "etcd/replica/lease_deadlines.h"
@@ -41,6 +42,9 @@ class StateMachine {
     // Returns at most `limit` commands that end the leases whose time is up, and refuses to renew
     // those leases in memory. A command is returned again after a second unless it has taken effect.
     std::vector<pb::ExpireLease> take_expiries(size_t limit);
+    // Refuses to renew in memory the leases that the unapplied entry at `index` revokes, because
+    // other nodes may confirm and apply that entry first.
+    void note_prepared_entry(uint64_t index, const pb::Entry& entry);
     // Answers a query whose mastership is confirmed. Without `may_renew`, each renewal is referred to the ledger.
     pb::LeaseAnswer answer_lease_query(const pb::LeaseQuery& query, bool may_renew);
     // Returns whether the master must propose a stamped entry to keep the lease time running.
@@ -101,6 +105,8 @@ class StateMachine {
     // The leases for which an expiry of `master_epoch_` may be in flight. Only an entry can renew
     // them, because that voids the expiry.
     std::unordered_set<int64_t> expiring_leases_;
+    // Maps a lease to the highest index of a prepared entry that revokes it.
+    std::unordered_map<int64_t, uint64_t> revocation_indexes_;
     // The monotonic time at which the last stamped entry was applied or the store was loaded.
     int64_t stamped_at_us_;
     // Whether a grace period has started that no stamped entry has replicated yet.

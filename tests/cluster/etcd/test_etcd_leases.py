@@ -120,6 +120,23 @@ def test_renewal_does_not_wait_for_a_master_that_has_not_synced_a_confirmed_writ
         master.daemon.kill()
 
 
+def test_revoked_lease_is_not_renewed_by_a_master_whose_disk_is_slow():
+    with Cluster(3, assent=GROUP) as cluster, configured_servers(cluster) as servers:
+        shims = [Shim(host) for host in cluster]
+        for server in servers:
+            server.start()
+        master = cluster.start()
+        for host in cluster:
+            Client(host).wait_ready()
+        client = Client(cluster.others(master.node)[0])
+        lease = client.hold("leader", 60)
+        assert Client(master).get("leader")
+        shims[master.node - 1].sync_delay(3)
+        client.call("lease/revoke", ID=lease)
+        client.put("leader", "successor")
+        assert not client.renew(lease), "the revoked lease was renewed for another 60 s"
+
+
 def test_follower_whose_disk_hangs_lets_patroni_read_current_data_and_start_a_watch():
     with Pair(lambda _: "timeout_ms: 4000\n", assent="master_timeout_ms: 4000\n") as pair:
         shims = add_shims(pair)

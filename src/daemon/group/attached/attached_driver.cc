@@ -741,11 +741,22 @@ void AttachedDriver::send_prepares() {
     }
 }
 
+// Returns whether the application has been sent each write up to `upto`, either as a decided entry
+// or in a prepare request.
+bool AttachedDriver::has_sent_writes(Index upto) {
+    auto& unsent = attachment_->prepares.unsent;
+    return socket().delivered_index() >= std::min(upto, cache_.last()) &&
+           (unsent.empty() || unsent.begin()->first > upto);
+}
+
 void AttachedDriver::send_queries() {
     if (socket().applied() < replay_end_index_) return;
     const int64_t now = ports_.clock.raw_us();
     for (auto& [token, pending_query] : queries_.active()) {
-        if (pending_query.is_sent || pending_query.after > socket().applied()) continue;
+        const bool is_ready = pending_query.may_follow_prepare
+                                  ? has_sent_writes(pending_query.after)
+                                  : pending_query.after <= socket().applied();
+        if (pending_query.is_sent || !is_ready) continue;
         // assent_read(3) guarantees that the application is notified of its role before it receives
         // a linearizable read.
         if (is_master_ && !attachment_->sent_role->first &&

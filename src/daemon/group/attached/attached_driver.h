@@ -86,6 +86,9 @@ class AttachedDriver final : public ApplicationDriver {
         queries_.add(token, after, request);
     }
     void describe_query(Token token, const pb::Caller& caller, bool is_watch) override;
+    void allow_query_after_prepare(Token token) override {
+        queries_.active().at(token).may_follow_prepare = true;
+    }
     bool is_running_query(Token token) const override;
     void look_up_result(Token token, Index index) override;
     void forget(Token token) override;
@@ -162,6 +165,7 @@ class AttachedDriver final : public ApplicationDriver {
     void send_role_if_changed();
     void send_validity_if_known();
     void send_prepares();
+    bool has_sent_writes(Index upto);
     void send_queries();
 
     const AttachedOptions options_;

@@ -19,6 +19,8 @@ class QueryTable {
         // The application has crashed while it was running this watch. The query then waits for
         // this node's next application, because it must not reach another replica.
         bool is_suspect = false;
+        // It suffices that the application has received the writes up to `after`.
+        bool may_follow_prepare = false;
     };
 
     void add(Token token, Index after, const std::string& text) { active_[token] = {after, text}; }

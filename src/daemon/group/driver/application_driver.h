@@ -188,6 +188,9 @@ class ApplicationDriver {
     virtual void describe_query([[maybe_unused]] Token token,
                                 [[maybe_unused]] const pb::Caller& caller,
                                 [[maybe_unused]] bool is_watch) {}
+    // Lets the query that query() has just started run once the application has received the writes
+    // up to `after`, even if it has only been asked to prepare them.
+    virtual void allow_query_after_prepare([[maybe_unused]] Token token) {}
     // Returns whether an attached application has received the query and has neither answered nor
     // parked it.
     virtual bool is_running_query([[maybe_unused]] Token token) const { return false; }

@@ -423,8 +423,9 @@ void Requests::on_core_response(const Response& response) {
                 return start_barrier(pending, std::make_shared<pb::HistoryPoint>(
                                                   history_point(core_, response.index)));
             pending.stage = Stage::application;
-            if (pending.request.read().level() == pb::LEVEL_MASTERSHIP) return query(pending, {});
             query(pending, response.index);
+            if (pending.request.read().level() == pb::LEVEL_MASTERSHIP)
+                driver_.allow_query_after_prepare(pending.token());
             return;
         case ResponseKind::done: finish(pending, pb::DONE, describe(response.detail)); return;
         case ResponseKind::needs_force:
