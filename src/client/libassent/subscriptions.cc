@@ -9,6 +9,7 @@ namespace {
 constexpr size_t kMaxWatches = 64;
 constexpr uint32_t kWatchWindowBytes = 1u << 20;
 constexpr std::chrono::milliseconds kWatchRetryDelay{200};
+constexpr std::chrono::seconds kServerCheckInterval{5};
 
 assent_watched_t make_watch_event(assent_watch_event_t event) {
     assent_watched_t notification{};
@@ -90,6 +91,8 @@ void Subscriptions::send_watch_request(Watch& watch) {
     // A watch of keys resumes only when its queue is empty, because each session could otherwise
     // add another window to the queue.
     if (watch.keys && (watch.keys->end || !watch.keys->queue.empty())) return;
+    next_server_check_ = Clock::now() + kServerCheckInterval;
+    reactor_.wake_at(next_server_check_);
     watch.request = requests_.next_request_id();
     watch.was_requested = true;
     pb::ClientFrame frame;
@@ -280,13 +283,27 @@ void Subscriptions::report_end(uint64_t id, Watch& watch, const pb::Reply& reply
     events_.push(std::move(event));
 }
 
+bool Subscriptions::should_check_server() const {
+    return !table_.empty() && session_.up() && session_.server_count() > 1;
+}
+
+// A node that is cut off or has been removed sends nothing, like the node of an idle group. It
+// refuses a read barrier, however, and the session then moves to the next server.
+void Subscriptions::check_server(Time now) {
+    next_server_check_ = now + kServerCheckInterval;
+    pb::Request request;
+    request.mutable_read()->set_level(pb::LEVEL_BARRIER);
+    requests_.submit(std::move(request), next_server_check_, [](pb::Reply&&) {});
+}
+
 Time Subscriptions::next_tick() const {
-    Time next = kNever;
+    Time next = should_check_server() ? next_server_check_ : kNever;
     for (const auto& [id, watch] : table_) next = std::min(next, watch.retry_at);
     return next;
 }
 
 void Subscriptions::tick(Time now) {
+    if (now >= next_server_check_ && should_check_server()) check_server(now);
     for (auto& [id, watch] : table_) {
         if (watch.retry_at <= now && session_.up()) send_watch_request(watch);
     }

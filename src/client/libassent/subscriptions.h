@@ -94,6 +94,8 @@ class Subscriptions {
     using Table = std::map<uint64_t, Watch>;
 
     void send_watch_request(Watch& watch);
+    bool should_check_server() const;
+    void check_server(Time now);
     Table::iterator find_request(uint64_t request);
     void report_write(uint64_t id, const Watch& watch, const pb::WatchedWrite& write);
     void report_change(uint64_t id, Watch& watch, const pb::MemberTable& change);
@@ -110,6 +112,7 @@ class Subscriptions {
     // The ID of the cluster to which the watch positions refer.
     std::pair<uint64_t, uint64_t> cluster_;
     uint64_t last_watch_id_ = 0;
+    Time next_server_check_{};
 };
 
 }  // namespace assent::lib
