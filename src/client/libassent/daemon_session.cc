@@ -518,6 +518,12 @@ void DaemonSession::close_and_schedule_retry(Time now) {
     if (was_up && server_count() > 1) timeout_ = std::min(timeout_, reconnect_limit_);
     // Another key is worth trying only if the connection was closed during the handshake.
     if (state_ != State::handshaking || code_ != pb::NOT_REACHABLE) untried_keys_ = 0;
+    // TLS gives no reason for a failed handshake, so the revocation remains the known cause.
+    if (was_up) was_key_revoked_ = cause_ == ASSENT_CAUSE_KEY_NOT_ACCEPTED;
+    if (was_key_revoked_ && state_ == State::handshaking && code_ == pb::NOT_REACHABLE) {
+        code_ = pb::NOT_PERMITTED;
+        cause_ = ASSENT_CAUSE_KEY_NOT_ACCEPTED;
+    }
     if (socket_) reactor_.remove(socket_.get());
     socket_.reset();
     connector_.reset();

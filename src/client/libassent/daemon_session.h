@@ -151,6 +151,8 @@ class DaemonSession final : public Reactor::Source {
     // The resolved addresses that fail_over() has abandoned.
     std::vector<std::string> abandoned_addresses_;
     bool is_failing_over_ = false;
+    // The daemon ended the last session because it no longer accepts the key.
+    bool was_key_revoked_ = false;
     // The number of keys that have not been tried on this server yet. They are the last keys in the
     // key file.
     size_t untried_keys_ = 0;

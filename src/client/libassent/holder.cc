@@ -45,7 +45,7 @@ void Holder::handle_write_reply(const pb::Reply& reply, int64_t now_us) {
         return handle_confirmed_write(reply.result(), now_us);
     const bool refused = reply.code() == pb::BAD_REQUEST || reply.code() == pb::NOT_PERMITTED ||
                          reply.code() == pb::USAGE || reply.code() == pb::CANCELLED;
-    if (refused && !id_)
+    if ((refused && !id_) || (reply.code() == pb::NOT_PERMITTED && !was_held_))
         return end(reply.code() == pb::CANCELLED ? pb::BAD_REQUEST : reply.code(), reply.reason());
     code_ = reply.code();
     reason_ = reply.reason();

@@ -252,7 +252,8 @@ class ClaimHandle {
         const auto is_finished = [&] {
             is_usable = state().stage == Stage::held && state().good_until_us - boot_now_us() >
                                                             int64_t(open_request_.ttl_ms()) * 200;
-            return signals.first_signal() || is_usable || state().stage == Stage::ended;
+            return signals.first_signal() || is_usable || state().stage == Stage::ended ||
+                   client_.is_refused();
         };
         if (terms_.no_wait || session_.has_timeout || terms_.name.empty()) {
             client_.run(deadline, is_finished);
@@ -272,6 +273,9 @@ class ClaimHandle {
         if (current.stage == Stage::ended)
             return make_error(to_exit_code(current.code), current.reason,
                               current.code == pb::COMPARE_FAILED ? ASSENT_CAUSE_LOCK_HELD : 0);
+        if (client_.is_refused())
+            return make_error(to_exit_code(client_.session.code()), client_.session.reason(),
+                              client_.session.cause());
         const std::string reason = describe_obstacle();
         const Result<void> released = release(std::chrono::seconds(1));
         const bool no_majority = current.code != pb::DONE && current.code != pb::UNKNOWN;
