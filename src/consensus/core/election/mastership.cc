@@ -110,9 +110,9 @@ void Mastership::handle_tick() {
     } else if (has_epoch_entry_timed_out()) {
         ++epoch_entry_timeout_count_;
         step_down({"the EPOCH entry could not be stored in time"});
-    } else if (const Index oversized = proposer_.detect_oversized_entry()) {
-        step_down({"entry {} is too large for CPG, and this node is not connected to a majority",
-                   oversized});
+    } else if (const Index unsendable = proposer_.detect_unsendable_entry()) {
+        step_down({"entry {} cannot be sent over CPG, and this node is not connected to a majority",
+                   unsendable});
     } else {
         handover_.handle_tick();
     }

@@ -8,6 +8,7 @@
 #include "consensus/core/digest.h"
 #include "consensus/core/election/handover.h"
 #include "consensus/core/election/master_state.h"
+#include "consensus/core/election/suitability.h"
 #include "consensus/core/membership/cluster_view.h"
 #include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
@@ -37,10 +38,11 @@ uint64_t queued_size(const event::Submit& write) {
 Proposer::Proposer(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), handover_(components.handover), view_(components.view),
-      peers_(components.peers), voter_health_(components.voter_health),
-      availability_(components.availability), master_state_(components.master_state),
-      update_(components.update), outbox_(components.outbox), storage_(components.storage),
-      outcomes_(components.outcomes), heartbeats_(components.heartbeats) {}
+      suitability_(components.suitability), peers_(components.peers),
+      voter_health_(components.voter_health), availability_(components.availability),
+      master_state_(components.master_state), update_(components.update),
+      outbox_(components.outbox), storage_(components.storage), outcomes_(components.outcomes),
+      heartbeats_(components.heartbeats) {}
 
 void Proposer::handle_writes(std::vector<event::Submit>& writes) {
     if (writes.empty()) return;
@@ -406,20 +408,23 @@ void Proposer::record_heartbeat_round_trip(uint64_t unstored_bytes, int64_t roun
     window_.record_heartbeat(unstored_bytes, round_trip_us, base_us, options_.master_timeout_us);
 }
 
-// An entry that is too large for CPG can be sent only over peer connections. If those have failed,
-// the entry blocks all later ones, whereas a new master that does not have the entry could make
-// progress.
-Index Proposer::detect_oversized_entry() {
+// An entry can be sent only over peer connections if it is too large for CPG, or if the path is
+// TCP. If those connections have failed, the entry blocks all later ones and any handover, whereas
+// a new master that does not have the entry could make progress.
+Index Proposer::detect_unsendable_entry() {
     const Index first_unstored =
         next(std::max(outcomes_.confirm_index(), outcomes_.stored_index()));
     const EntryPtr entry = log_.entry(first_unstored);
-    if (first_unstored != first_unstored_index_ || !entry || can_transport(entry->data)) {
+    const bool lacks_path = view_.transport().direct &&
+                            !suitability_.can_reach_quorum(options_.node, view_.connections());
+    if (first_unstored != first_unstored_index_ || !entry ||
+        (can_transport(entry->data) && !lacks_path)) {
         first_unstored_index_ = first_unstored;
-        oversized_since_us_ = context_.now_us();
+        unsendable_since_us_ = context_.now_us();
     }
     const bool is_quorum_responding = heartbeats_.quorum_silence_us() < 2 * options_.heartbeat_us;
     const bool has_timed_out =
-        context_.elapsed_us(oversized_since_us_) >= options_.master_timeout_us;
+        context_.elapsed_us(unsendable_since_us_) >= options_.master_timeout_us;
     return is_quorum_responding && view_.has_quorum() && has_timed_out ? first_unstored : Index();
 }
 
@@ -439,7 +444,7 @@ void Proposer::end_mastership() {
     in_flight_.clear();
     window_ = ProposalWindow();
     first_unstored_index_ = Index();
-    last_proposal_us_ = oversized_since_us_ = 0;
+    last_proposal_us_ = unsendable_since_us_ = 0;
 }
 
 }  // namespace assent::core

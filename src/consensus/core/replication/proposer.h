@@ -63,9 +63,9 @@ class Proposer {
     // Adjusts the proposal window. See ProposalWindow::record_heartbeat() for the parameters.
     void record_heartbeat_round_trip(uint64_t unstored_bytes, int64_t round_trip_us,
                                      int64_t base_us);
-    // Checks the first entry that a quorum has not stored. Returns its index if it has been too
-    // large for the available transport for a full master timeout, and 0 otherwise.
-    Index detect_oversized_entry();
+    // Checks the first entry that a quorum has not stored. Returns its index if no path has been
+    // able to carry it for a full master timeout, and 0 otherwise.
+    Index detect_unsendable_entry();
     // Prepares the detection of writes that earlier masters have proposed.
     void begin_mastership();
     // Refuses the queued writes and resets all state.
@@ -118,6 +118,7 @@ class Proposer {
     const HardState& hard_state_;
     const Handover& handover_;
     const ClusterView& view_;
+    const Suitability& suitability_;
     const PeerTable& peers_;
     const VoterHealth& voter_health_;
     const AvailabilityMonitor& availability_;
@@ -139,10 +140,10 @@ class Proposer {
     int64_t last_proposal_us_ = 0;
     // The limit on unstored bytes.
     ProposalWindow window_;
-    // The first unstored entry at the last call of detect_oversized_entry().
+    // The first unstored entry at the last call of detect_unsendable_entry().
     Index first_unstored_index_;
-    // The time at which `first_unstored_index_` became too large for the transport.
-    int64_t oversized_since_us_ = 0;
+    // The time at which `first_unstored_index_` became unsendable.
+    int64_t unsendable_since_us_ = 0;
 };
 
 }  // namespace assent::core
