@@ -171,7 +171,8 @@ bool Transport::is_connected(NodeId node) const {
 bool Transport::is_unresponsive(NodeId node, int64_t now_us) const {
     const auto found = online_nodes_.find(node);
     return node != options_.node && found != online_nodes_.end() &&
-           now_us - found->second.last_response_us > kResponseTimeoutUs;
+           now_us - found->second.last_response_us >
+               std::max(kResponseTimeoutUs, 2 * options_.heartbeat_us);
 }
 
 // A stalled corosync queues the messages of all programs together, and refuses or loses further

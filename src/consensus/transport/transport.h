@@ -24,6 +24,8 @@ struct TransportOptions {
     status::ReplicationMode mode = status::ReplicationMode::automatic;
     // The maximum size of the entries in one message on a peer connection.
     uint64_t max_tcp_batch_bytes = 1 << 20;
+    // The interval between the heartbeats, to which an idle follower responds.
+    int64_t heartbeat_us = 0;
     // The maximum size of a batch of entries in one CPG message.
     uint64_t cpg_batch_bytes = 48 << 10;
     // An entry above this size is only announced on CPG, and the followers fetch it. This applies

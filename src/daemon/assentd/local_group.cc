@@ -293,7 +293,8 @@ LocalGroup::LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& op
     transport_options_ = {.node = core.node,
                           .incarnation = core.incarnation,
                           .mode = options_.replication,
-                          .max_tcp_batch_bytes = core.fetch_bytes};
+                          .max_tcp_batch_bytes = core.fetch_bytes,
+                          .heartbeat_us = core.heartbeat_us};
     replica_ = std::make_unique<Replica>(core, std::move(recovered));
 }
 

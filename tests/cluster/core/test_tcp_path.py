@@ -60,3 +60,15 @@ def test_master_of_a_pair_that_reaches_neither_its_peer_nor_the_arbiter_is_repla
             wait_for(lambda: len(load.confirmed()) > 20, 30, "the first writes")
             reset_connections(master)
             wait_write(list(cluster))
+
+
+def test_write_after_a_pause_does_not_wait_for_a_slow_heartbeat():
+    with Cluster(
+        assent="heartbeat_ms: 4000\nmaster_timeout_ms: 20000", replication="tcp"
+    ) as cluster:
+        master = cluster.start(deadline=120)
+        for _ in range(3):
+            # The wait leaves the group idle for two seconds.
+            assert master.ctl("wait", "version", 99, timeout=2).rc != 0
+            result = master.put("k", "v", timeout=3)
+            assert result.rc == 0, str(result)
