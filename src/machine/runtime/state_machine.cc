@@ -493,6 +493,11 @@ void StateMachine::start_switch(const pb::MachineWrite::Upgrade& upgrade, uint32
         switch_ = {*target, describe_position(next_random(seed_state_))};
 }
 
+bool StateMachine::awaits_upgrade() const {
+    const std::set<uint32_t> running = list_running_nodes();
+    return versions_.has_newer_replica(&running) && !switch_.is_active();
+}
+
 std::set<uint32_t> StateMachine::list_running_nodes() const {
     std::set<uint32_t> nodes;
     const auto add = [&nodes](const pb::MachineState::Member& member) {

@@ -151,7 +151,7 @@ class StateMachine {
     // Returns whether a switch has paused the commands, the timers and the events.
     bool is_paused() const { return switch_.pauses_commands() || clock_.awaited_resumptions(); }
     // Returns whether a replica has a newer version, to which the group is not yet switching.
-    bool awaits_upgrade() const { return versions_.has_newer_replica() && !switch_.is_active(); }
+    bool awaits_upgrade() const;
     // Performs the switch of the current round, and returns the digest for the vote. Only a child
     // process may call this function, because the machine is unusable afterwards.
     uint64_t run_switch_round();

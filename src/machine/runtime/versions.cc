@@ -108,9 +108,11 @@ Versions::Versions(const assent_machine_type_t& newest) {
     activate(newest_class().type.version, {});
 }
 
-bool Versions::has_newer_replica() const {
-    return std::ranges::any_of(announced_, [](const auto& item) {
-        return !item.second.nodes().empty() || !item.second.differing_nodes().empty();
+bool Versions::has_newer_replica(const std::set<uint32_t>* running) const {
+    const auto matters = [running](uint32_t node) { return !running || running->contains(node); };
+    return std::ranges::any_of(announced_, [&](const auto& item) {
+        return std::ranges::any_of(item.second.nodes(), matters) ||
+               std::ranges::any_of(item.second.differing_nodes(), matters);
     });
 }
 

@@ -49,8 +49,9 @@ class Versions {
     // Returns whether a replica of the group's version has announced its schema.
     bool has_group_schema() const { return group_schema_ != nullptr; }
     uint32_t group_version() const { return active_->type.version; }
-    // Returns whether the latest announcement of any node names a newer version.
-    bool has_newer_replica() const;
+    // Returns whether the latest announcement of any node names a newer version. Unless `running`
+    // is null, only the nodes in that set count.
+    bool has_newer_replica(const std::set<uint32_t>* running = nullptr) const;
     const std::map<uint32_t, pb::MachineVersion>& announced() const { return announced_; }
     // Returns the result of schema::list_broken_methods() for an announced version.
     std::set<std::string> list_broken_methods(uint32_t version) const;

@@ -432,7 +432,7 @@ struct Upgrade : Command {
                                    std::ranges::all_of(plan.refusals, is_overridden);
             // Without a version, the request only clears the error of an earlier attempt.
             write.mutable_upgrade()->set_version(may_start ? target.version : 0);
-            write.mutable_upgrade()->set_omits_absent_nodes(!target.absent_nodes.empty());
+            write.mutable_upgrade()->set_omits_absent_nodes(consent.overrides(kAbsentNodes));
             replicas.write(std::move(write), "cannot start the switch");
             info = replicas.wait_for_switch();
             if (info.group_version() != previous || Clock::now() > end) break;
@@ -514,11 +514,13 @@ struct Upgrade : Command {
         }
         if (!info.is_upgrade_held()) return;
         admin::approve_plan(plan, consent);
-        throw Failure(fmt::format("the group stays at version {}, because not all replicas run the "
-                                  "same build of a newer version. '{} status' shows the version of "
-                                  "each. Upgrade those replicas, and repeat this command",
-                                  info.group_version(), ctl),
-                      kExitConfig);
+        throw Failure(
+            fmt::format("the group stays at version {}, because not all replicas run the "
+                        "same build of a newer version. '{} status' shows the version of "
+                        "each. Upgrade those replicas, and repeat this command. To ignore the "
+                        "build of a lost node, add --force=absent-nodes",
+                        info.group_version(), ctl),
+            kExitConfig);
     }
 };
 
