@@ -121,7 +121,9 @@ std::string explain_dependence(const status::Status& group) {
     std::vector<std::string> causes;
     for (const status::Participant& voter : group.voters) {
         if (voter.node == group.node) continue;
-        if (voter.health != status::Health::healthy)
+        if (voter.health == status::Health::no_link)
+            causes.push_back(fmt::format("{} has no connection", group.names.describe(voter.node)));
+        else if (voter.health != status::Health::healthy)
             causes.push_back(fmt::format("the replica on {} is {}",
                                          group.names.describe(voter.node),
                                          to_string(voter.health)));
