@@ -230,8 +230,12 @@ def test_site_whose_group_cannot_be_opened_is_not_healthy():
             operator.systemctl(host, "stop", "assentd")
             host.run("sh", "-c", "rm -r /var/lib/assent/jobs && touch /var/lib/assent/jobs")
             operator.systemctl(host, "start", "assentd")
-        text = "Writes to group jobs are refused"
-        wait_for(lambda: text in arbiter.ctl("status").stdout, 30, text, interval=0.3)
+
+        def shows_outage():
+            [site] = arbiter.status()["sites"]
+            return site["state"] == "outage" and "no-status" in site["reason"]
+
+        wait_for(shows_outage, 30, "the arbiter to show the outage", interval=0.3)
 
 
 def test_new_host_missing_key_and_hung_disk_are_named():
