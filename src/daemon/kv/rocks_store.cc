@@ -96,6 +96,26 @@ rocksdb::Options store_options(const RocksOptions& options, rocksdb::Env* env) {
 
 }  // namespace
 
+// The result of one MultiGet, which costs about half as much per key as individual reads.
+struct RocksStore::PrefetchedValues {
+    std::vector<std::string> keys;
+    std::vector<rocksdb::PinnableSlice> values;
+    std::vector<rocksdb::Status> found;
+    size_t next = 0;
+
+    // Returns the status of a prefetched key and copies its value, or returns null if the key was
+    // not read. Keys must be requested in order, and skipped keys are no longer found.
+    const rocksdb::Status* take(std::string_view key, std::string& value) {
+        const auto at = std::find(keys.begin() + ptrdiff_t(next), keys.end(), key);
+        if (at == keys.end()) return nullptr;
+        next = size_t(at - keys.begin()) + 1;
+        const rocksdb::Status& status = found[next - 1];
+        if (status.ok()) value.assign(values[next - 1].data(), values[next - 1].size());
+        // MultiGet reports Aborted for the keys that it skipped after reaching its size limit.
+        return status.IsAborted() ? nullptr : &status;
+    }
+};
+
 RocksStore::RocksStore(const RocksOptions& options)
     : options_(options), files_(std::make_shared<rocks::RetryingFiles>()),
       env_(rocksdb::NewCompositeEnv(files_)), batch_(std::make_unique<rocksdb::WriteBatch>()),
@@ -343,26 +363,6 @@ KvStore::CachedValue RocksStore::find(std::string_view key, std::string& buffer)
     }
     return options_.cache->find(cache_key, buffer);
 }
-
-// The result of one MultiGet, which costs about half as much per key as individual reads.
-struct RocksStore::PrefetchedValues {
-    std::vector<std::string> keys;
-    std::vector<rocksdb::PinnableSlice> values;
-    std::vector<rocksdb::Status> found;
-    size_t next = 0;
-
-    // Returns the status of a prefetched key and copies its value, or returns null if the key was
-    // not read. Keys must be requested in order, and skipped keys are no longer found.
-    const rocksdb::Status* take(std::string_view key, std::string& value) {
-        const auto at = std::find(keys.begin() + ptrdiff_t(next), keys.end(), key);
-        if (at == keys.end()) return nullptr;
-        next = size_t(at - keys.begin()) + 1;
-        const rocksdb::Status& status = found[next - 1];
-        if (status.ok()) value.assign(values[next - 1].data(), values[next - 1].size());
-        // MultiGet reports Aborted for the keys that it skipped after reaching its size limit.
-        return status.IsAborted() ? nullptr : &status;
-    }
-};
 
 void RocksStore::prefetch(const std::vector<std::string>& keys) {
     prefetched_.reset();
