@@ -285,7 +285,8 @@ EXTRA_DIST += debian/assent-exporter.install debian/assent-exporter.lintian-over
 EXTRA_DIST += README.md CONTRIBUTING.md COPYING autogen.sh demo .ci/run tools/install-deps \
 	tools/layers tools/mutants tests/sim/mutant-seeds tools/version NEWS tools/python-site-dir \
 	pyproject.toml tools/check-fresh tools/restrict-programs tools/summarize-failure \
-	tools/debian-mirror .clang-format .clang-tidy .flake8 .shellcheckrc tests/cluster/conftest.py \
+	tools/debian-mirror tools/lend-compiler \
+	.clang-format .clang-tidy .flake8 .shellcheckrc tests/cluster/conftest.py \
 	tests/cluster/pytest.ini tests/cluster/assentcluster
 EXTRA_DIST += debian/assent-arbiter.lintian-overrides debian/assent-arbiter.postrm \
 	debian/assent.lintian-overrides debian/libassent1.lintian-overrides

@@ -18,7 +18,7 @@ AC_ARG_ENABLE([tsan],
     [], [enable_tsan=no])
 AC_ARG_ENABLE([fuzz],
     [AS_HELP_STRING([--enable-fuzz],
-        [build the fuzz targets (requires CXX=clang++ and implies --enable-asan)])],
+        [build the fuzz targets (requires CXX=clang++-22 and implies --enable-asan)])],
     [], [enable_fuzz=no])
 AC_ARG_ENABLE([werror],
     [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])],
@@ -77,20 +77,18 @@ AC_PROG_LN_S
 AC_PROG_SED
 PKG_PROG_PKG_CONFIG([0.29])
 
-ASSENT_CXXFLAGS="-std=c++20 -Wall -Wextra -pthread"
-AC_MSG_CHECKING([whether $CXX supports C++20])
+ASSENT_CXXFLAGS="-std=c++23 -Wall -Wextra -pthread"
+AC_MSG_CHECKING([whether $CXX has the C++23 library of GCC 16])
 assent_save="$CXXFLAGS"
-CXXFLAGS="$CXXFLAGS -std=c++20"
+CXXFLAGS="$CXXFLAGS -std=c++23"
 AC_COMPILE_IFELSE([AC_LANG_SOURCE([[
-#include <compare>
-#include <span>
-struct A { int x; auto operator<=>(const A&) const = default; };
-template <typename T> concept Small = sizeof(T) <= 8;
-template <Small T> int size(std::span<T> s) { return static_cast<int>(s.size()); }
-int f(A a, A b) { int x[] = {1, 2}; return a < b ? size(std::span<int>(x)) : 0; }
+#include <version>
+#if _GLIBCXX_RELEASE < 16 || (defined __clang__ && __clang_major__ < 22)
+#error
+#endif
 ]])], [AC_MSG_RESULT([yes])], [AC_MSG_RESULT([no])
-    AC_MSG_ERROR([$CXX does not support C++20. Use g++ 11 (package g++) or clang++ 14
-(package clang) or later, for example: ./configure CXX=g++-12])])
+    AC_MSG_ERROR([$CXX is too old. Use GCC 16 or later, or clang 22 or later with that
+GCC's libstdc++, for example: ./configure CC=gcc-16 CXX=g++-16])])
 CXXFLAGS="$assent_save"
 
 # ---- Dependencies. All checks run first, so that one error lists every missing package.

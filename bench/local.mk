@@ -24,7 +24,7 @@ if HAVE_FUSE
 EXTRA_PROGRAMS += bench/modelled-disk
 bench_programs += bench/modelled-disk
 bench_modelled_disk_SOURCES = bench/modelled_disk.c
-bench_modelled_disk_CFLAGS = -std=c11 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Wall -Wextra \
+bench_modelled_disk_CFLAGS = -std=c23 -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -Wall -Wextra \
 	$(ASSENT_CFLAGS) -Wno-unused-parameter $(FUSE_CFLAGS)
 bench_modelled_disk_LDADD = $(FUSE_LIBS)
 endif
@@ -49,7 +49,7 @@ bench-programs: $(bench_programs)
 # Counts the instructions, system calls and disk syncs per request.
 noinst_PROGRAMS += bench/assent-cost-clock.so
 bench_assent_cost_clock_so_SOURCES = bench/cost_clock.c
-bench_assent_cost_clock_so_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
+bench_assent_cost_clock_so_CFLAGS = -std=c23 -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
 	-fPIC
 # Linked without libtool, because libtool gives -shared another meaning for programs.
 bench_assent_cost_clock_so_LINK = $(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@

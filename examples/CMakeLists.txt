@@ -1,6 +1,6 @@
 # Build the examples that use libassent with:
 #   cmake -B build && cmake --build build
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(assent_examples C CXX)
 find_package(assent REQUIRED)
 enable_testing()

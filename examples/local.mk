@@ -22,7 +22,7 @@ endif
 endif
 if WITH_TESTS
 noinst_PROGRAMS += examples/jobbus examples/jobbus-ported examples/notes examples/sqlite
-example_cflags = -std=c11 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
+example_cflags = -std=c23 -pedantic -D_GNU_SOURCE -Wall -Wextra $(ASSENT_CFLAGS) \
 	-Wno-unused-parameter
 noinst_PROGRAMS += examples/store/leader examples/store/watcher examples/store/service
 examples_store_leader_SOURCES = examples/store/leader.cc

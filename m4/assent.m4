@@ -55,6 +55,6 @@ AC_DEFUN([ASSENT_SANITIZE], [
         [AC_MSG_RESULT([yes])],
         [AC_MSG_RESULT([no])
          AC_MSG_ERROR([$CXX cannot link with $1. Install its sanitizer libraries
-(for g++: libasan8, libubsan1 and libtsan2; for clang++: libclang-rt-dev).])])
+(for g++: libasan8, libubsan1 and libtsan2; for clang++: libclang-rt-22-dev).])])
     CXXFLAGS="$assent_save"
 ])

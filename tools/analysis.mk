@@ -20,6 +20,6 @@ tidy_checks = $(addprefix tidy/,$(sort $(filter $(TIDY)%, \
 tidy: $(tidy_checks)
 	@test -n '$^' || { echo 'No library or program is in TIDY="$(TIDY)".' >&2; exit 1; }
 $(tidy_checks): tidy/%: % compile_commands.json
-	$(AM_V_GEN)$(top_srcdir)/tools/run-linter clang-tidy \
-	    clang-tidy --quiet --config-file=$(top_srcdir)/.clang-tidy -p . $<
+	$(AM_V_GEN)$(top_srcdir)/tools/run-linter clang-tidy-22 \
+	    clang-tidy-22 --quiet --config-file=$(top_srcdir)/.clang-tidy -p . $<
 .PHONY: tidy $(tidy_checks)

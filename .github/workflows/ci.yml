@@ -14,7 +14,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: debian:12
+      # The variable names an image of Debian 12 whose defaults are GCC 16 and CMake 4.4.
+      image: ${{ vars.CI_IMAGE }}
       # The cluster tests create namespaces and loop devices, and leave orphaned processes to init.
       # corosync needs more shared memory than Docker's default.
       options: --privileged --init --shm-size 2g

@@ -1,6 +1,6 @@
 # Build and test the allocator with:
 #   cmake -B build && cmake --build build && ctest --test-dir build
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(allocator CXX)
 find_package(assent REQUIRED)
 

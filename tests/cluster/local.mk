@@ -64,7 +64,7 @@ endif
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application
 tests_cluster_assent_test_bench_application_SOURCES = tests/cluster/bench_application.c
-tests_cluster_assent_test_bench_application_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra \
+tests_cluster_assent_test_bench_application_CFLAGS = -std=c23 -D_GNU_SOURCE -Wall -Wextra \
 	$(ASSENT_CFLAGS)
 tests_cluster_assent_test_bench_application_LDADD = src/client/libassent/libassent.la
 

@@ -302,7 +302,7 @@ class OtherMachines(unittest.TestCase):
         )
         self.assertEqual(result.returncode, 69)
 
-    @unittest.skipUnless(shutil.which("clang++"), "requires clang, which has every target")
+    @unittest.skipUnless(shutil.which("clang++-22"), "requires clang, which has every target")
     def test_configure_refuses_32_bit_and_big_endian_systems(self):
         # configure refuses a source directory that has been configured, so it gets another one.
         source = pathlib.Path(self.directory)
@@ -311,13 +311,13 @@ class OtherMachines(unittest.TestCase):
         shutil.copytree(f"{TOP}/build-aux", source / "build-aux")
         shutil.copy(f"{TOP}/configure", source)
         for target in ("arm-linux-gnueabihf", "s390x-linux-gnu"):
-            result = run("./configure", f"CXX=clang++ --target={target}", cwd=source)
+            result = run("./configure", f"CXX=clang++-22 --target={target}", cwd=source)
             self.assertIn("error: assent needs a 64-bit little-endian system", result.stdout)
             self.assertEqual(result.returncode, 1)
 
     @unittest.skipUnless(shutil.which("autoconf") and shutil.which("g++"), "needs autoconf and g++")
     def test_build_tolerates_broken_clang_unwritable_cache_and_linked_directory(self):
-        self.add_program("clang++", "exit 1")
+        self.add_program("clang++-22", "exit 1")
         result = run(
             "sh",
             "-ec",

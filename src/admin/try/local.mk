@@ -1,7 +1,7 @@
 # Builds assent-try, which runs a temporary cluster on one machine.
 pkglib_LTLIBRARIES = src/admin/try/try-loopback.la
 src_admin_try_try_loopback_la_SOURCES = src/admin/try/loopback.c
-src_admin_try_try_loopback_la_CFLAGS = -std=gnu11 -Wall -Wextra $(ASSENT_CFLAGS)
+src_admin_try_try_loopback_la_CFLAGS = -std=gnu23 -Wall -Wextra $(ASSENT_CFLAGS)
 src_admin_try_try_loopback_la_LDFLAGS = -module -avoid-version
 src_admin_try_try_loopback_la_LIBADD = -ldl
 

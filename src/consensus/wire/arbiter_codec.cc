@@ -178,12 +178,6 @@ std::string encode(const ArbiterResponseFrame& frame) {
     return encoded.SerializeAsString();
 }
 
-// GCC 12 wrongly reports that the inactive alternatives of the moved request are used
-// uninitialized.
-#pragma GCC diagnostic push
-#ifndef __clang__
-#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
-#endif
 Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
     pb::ArbiterRequestFrame encoded;
     if (!encoded.ParseFromArray(bytes.data(), int(bytes.size())))
@@ -230,7 +224,6 @@ Result<ArbiterRequestFrame> decode_arbiter_request(std::string_view bytes) {
     }
     return frame;
 }
-#pragma GCC diagnostic pop
 
 Result<ArbiterResponseFrame> decode_arbiter_response(std::string_view bytes) {
     pb::ArbiterResponseFrame encoded;

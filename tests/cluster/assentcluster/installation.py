@@ -39,7 +39,7 @@ class Installation:
         self.env = {
             "HOME": home,
             "TMPDIR": self.tmp,
-            "PATH": f"{self.prefix}/bin:/usr/bin:/bin",
+            "PATH": f"{self.prefix}/bin:/usr/local/bin:/usr/bin:/bin",
             "PYTHONDONTWRITEBYTECODE": "1",
         }
         os.umask(0o022)

@@ -11,7 +11,7 @@
 //
 // To build it for a given number of nodes and arbiters, run the following command. Add
 // -DENTRIES=10 for `live 2`, which needs room for CANCEL entries.
-//   g++ -std=c++20 -O2 -DNODES=2 -DARBITERS=1 arbitration.cc -o model21
+//   g++ -std=c++23 -O2 -DNODES=2 -DARBITERS=1 arbitration.cc -o model21
 //
 // Without arguments, the program runs a short search as part of the test suite. The options
 // `epochs`, `entries`, `writes` and `sets` bound the epochs, the ledger length, the writes in a

@@ -53,7 +53,7 @@ class CompileErrors(unittest.TestCase):
             describe = f"static void describe(assent::Methods<S>& m) {{ {statements} }}"
             source += f"namespace n{number} {{ struct S {{ {members} {describe} }}; }}\n"
         result = subprocess.run(
-            [*CXX, "-std=c++20", f"-I{TOP}/include", "-fsyntax-only", "-x", "c++", "-"],
+            [*CXX, "-std=c++23", f"-I{TOP}/include", "-fsyntax-only", "-x", "c++", "-"],
             input=source,
             capture_output=True,
             text=True,
