@@ -159,7 +159,7 @@ void RemovalWatch::poll() {
     auto replies = call_agents(nodes, request);
     for (const pb::NodeIntent& node : nodes)
         compare(replies[node.id()].removal_state(), node.addresses(0),
-                std::ranges::count(own.listed_nodes(), node.id()) > 0);
+                std::ranges::contains(own.listed_nodes(), node.id()));
 }
 
 void RemovalWatch::compare(const pb::RemovalState& other, const std::string& address,
@@ -172,7 +172,7 @@ void RemovalWatch::compare(const pb::RemovalState& other, const std::string& add
     const pb::RemovalState own = read_removal_state();
     if (own.is_closed()) return;
     // Without its copy, a listed node cannot tell whether it was added again after a removal.
-    if (!(has_copy && *has_copy) && std::ranges::count(other.listed_nodes(), own.self().id()))
+    if (!(has_copy && *has_copy) && std::ranges::contains(other.listed_nodes(), own.self().id()))
         return;
     const RemovalComparison result = compare_removals(own, other);
     if (result.proof && is_listed) {

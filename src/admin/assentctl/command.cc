@@ -48,7 +48,7 @@ Parameter& Arguments::add_list(const char* syntax, std::vector<std::string>& val
 Parameter& Arguments::add_choice(const char* syntax, std::string& value, const char* help,
                                  std::vector<std::string> choices) {
     Parameter& parameter = add(syntax, add_default(help, value), [&value, choices](auto& text) {
-        if (!std::ranges::count(choices, text))
+        if (!std::ranges::contains(choices, text))
             reject_value(text, fmt::format("one of {}", fmt::join(choices, ", ")));
         value = text;
     });

@@ -19,8 +19,8 @@ bool is_about_settings(const Finding& finding) {
 // The settings need no finding of their own for a problem that another group has too.
 bool differs_only_in_groups(const Finding& known, const Finding& added) {
     const bool is_shared = !added.groups.empty() &&
-                           !std::ranges::count(known.groups, added.groups.front()) &&
-                           added.cause.find("$GROUPS") == std::string::npos;
+                           !std::ranges::contains(known.groups, added.groups.front()) &&
+                           !added.cause.contains("$GROUPS");
     return known.nodes == added.nodes &&
            (known.cause == added.cause || is_shared || is_about_settings(added));
 }
@@ -32,7 +32,7 @@ bool differs_only_in_nodes(const Finding& known, const Finding& added) {
 Findings merge_findings(const Findings& findings, bool (*is_same)(const Finding&, const Finding&)) {
     const auto add_missing = [](auto& items, const auto& added) {
         for (const auto& item : added)
-            if (!std::ranges::count(items, item)) items.push_back(item);
+            if (!std::ranges::contains(items, item)) items.push_back(item);
     };
     Findings merged;
     for (const Finding& finding : findings) {

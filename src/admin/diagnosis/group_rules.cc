@@ -67,7 +67,7 @@ class GroupRules {
     // any.
     bool escalate(std::initializer_list<std::string_view> ids, Severity severity) {
         const auto matches = [&](const Finding& finding) {
-            return std::ranges::count(ids, finding.id) > 0;
+            return std::ranges::contains(ids, finding.id);
         };
         for (Finding& finding : found_)
             if (matches(finding)) finding.severity = std::min(finding.severity, severity);

@@ -164,7 +164,7 @@ Finding explain_fault(status::FaultKind kind) {
 void check_replica(const status::Status& status, const Facts& facts, Findings& findings) {
     const auto add = [&](Finding finding) {
         finding.nodes = {status.node};
-        if (finding.cause.find("$GROUPS") != std::string::npos) finding.groups = {status.group};
+        if (finding.cause.contains("$GROUPS")) finding.groups = {status.group};
         findings.push_back(std::move(finding));
     };
     const auto has = [&](const char* id) { return has_finding(findings, id, status.node); };

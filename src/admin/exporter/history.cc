@@ -42,7 +42,7 @@ void History::add(const Sample& sample) {
         groups_.clear();
         for (const GroupSample& group : sample.groups) groups_.push_back(group.name);
         std::erase_if(series_, [this](const auto& entry) {
-            return std::ranges::count(groups_, entry.first) == 0;
+            return !std::ranges::contains(groups_, entry.first);
         });
     }
     for (size_t i = 0; i < groups_.size(); ++i)

@@ -30,7 +30,7 @@ void add_directory_paths(const std::string& root, const std::string& directory,
     for (std::filesystem::recursive_directory_iterator entry(root + directory, error), end;
          !error && entry != end; entry.increment(error)) {
         const std::string path = entry->path().string().substr(root.size());
-        if (path + "/" == kAgentDirectory || path.find(kReplacedSuffix) != std::string::npos)
+        if (path + "/" == kAgentDirectory || path.contains(kReplacedSuffix))
             entry.disable_recursion_pending();
         else if (entry->is_regular_file(ignored))
             paths.insert(path);

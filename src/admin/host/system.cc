@@ -152,7 +152,7 @@ std::vector<net::Address> list_local_addresses() {
 bool is_local_host(const std::string& host) {
     const std::vector<net::Address> local = list_local_addresses();
     return std::ranges::any_of(resolve_host(host, 0), [&local](const net::Address& address) {
-        return std::ranges::count(local, address) > 0;
+        return std::ranges::contains(local, address);
     });
 }
 

@@ -75,8 +75,8 @@ MissedRemovals find_missed_removals(const pb::RemovalState& subject,
         // A listed node with other ledgers has joined again, and has lost its copy of the settings.
         missed.includes_subject |=
             missed.proof || (removal.id() == subject.self().id() &&
-                             !std::ranges::count(source.listed_nodes(), removal.id()));
-        missed.includes_listed_node |= std::ranges::count(subject.listed_nodes(), removal.id()) > 0;
+                             !std::ranges::contains(source.listed_nodes(), removal.id()));
+        missed.includes_listed_node |= std::ranges::contains(subject.listed_nodes(), removal.id());
     }
     return missed;
 }

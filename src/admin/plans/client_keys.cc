@@ -22,7 +22,7 @@ void set_grant(Section& values, const std::string& key, const std::string& name,
     if (item.empty())
         fail(fmt::format("{} does not name a group's permission", key), ExitCode::usage);
     std::vector<std::string> items = split_list(values[key]);
-    if (is_granted && !std::ranges::count(items, item)) items.push_back(item);
+    if (is_granted && !std::ranges::contains(items, item)) items.push_back(item);
     if (!is_granted) std::erase(items, item);
     settings::set_list(values, key, items);
 }
@@ -33,14 +33,14 @@ bool includes_grant(const std::vector<std::string>& grants, const std::string& k
     bool is_high_enough = false;
     for (const char* permission : {".status", ".read", ".write", ".admin"}) {
         is_high_enough |= key == group + permission;
-        if (is_high_enough && std::ranges::count(grants, group + permission)) return true;
+        if (is_high_enough && std::ranges::contains(grants, group + permission)) return true;
     }
-    return std::ranges::count(grants, key) > 0;
+    return std::ranges::contains(grants, key);
 }
 
 void replace_grants(const KeyChange& change, Section& values, Plan& plan) {
     for (const std::string& key : list_key_grants(values, change.name)) {
-        if (std::ranges::count(change.grants, key)) continue;
+        if (std::ranges::contains(change.grants, key)) continue;
         if (std::ranges::count(split_list(values[key]), make_grant_item(key, change.name))) {
             set_grant(values, key, change.name, false);
             plan.consequences.push_back(
@@ -106,7 +106,7 @@ KeyPlan plan_key_change(const ClusterFacts& facts, const KeyChange& change) {
     } else if (change.kind == add || change.kind == rotate) {
         const uint32_t serial = known.empty() ? 1 : known.back().serial() + !is_repeated;
         plan.identity = serial == 1 ? change.name : fmt::format("{}/{}", change.name, serial);
-        if (change.name.find('/') != std::string::npos)
+        if (change.name.contains('/'))
             fail("the name of a key must not contain a slash", ExitCode::usage);
         if (!is_repeated)
             settings::add_key(plan.document, plan.identity, change.secret, facts.now_ms);
@@ -179,7 +179,7 @@ Outcome change_key(const Session& session, const Consent& consent, const KeyChan
             "\nGive it to the clients, and then run: assentctl key revoke "
             "--previous {}",
             change.name);
-    if (!values.contains("client_port") && !std::ranges::count(grants, "assent-gateway.keys"))
+    if (!values.contains("client_port") && !std::ranges::contains(grants, "assent-gateway.keys"))
         summary += "\nTo accept remote clients, run: assentctl config set client_port=5408";
     Outcome outcome{plan, true, summary};
     // A repetition must not hide that a node has missed the withdrawal of a permission.

@@ -151,7 +151,7 @@ void identify_removed_node(const ClusterFacts& facts, const std::vector<status::
     node.set_removal_ms(facts.now_ms);
     const auto add = [&node](uint64_t id) {
         if (id && node.ledger_ids_size() < settings::kMaxLedgerIds &&
-            !std::ranges::count(node.ledger_ids(), id))
+            !std::ranges::contains(node.ledger_ids(), id))
             node.add_ledger_ids(id);
     };
     for (auto group = groups.rbegin(); group != groups.rend(); ++group)

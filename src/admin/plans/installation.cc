@@ -47,8 +47,7 @@ std::vector<std::string> list_current_paths(const std::string& directory) {
     for (std::filesystem::directory_iterator entry(directory, error), end; !error && entry != end;
          entry.increment(error)) {
         const std::string name = entry->path().filename();
-        if (name != "lost+found" && name.find(kReplacedSuffix) == std::string::npos)
-            paths.push_back(entry->path());
+        if (name != "lost+found" && !name.contains(kReplacedSuffix)) paths.push_back(entry->path());
     }
     if (error && error != std::errc::no_such_file_or_directory)
         fail(fmt::format("cannot read {}: {}", directory, error.message()));
@@ -114,7 +113,7 @@ void set_local_data_aside() {
 std::string localize_addresses(const std::string& value, const Nodelist& nodes,
                                const pb::NodeIntent& local) {
     const auto with_colon = [](const std::string& host) {
-        return host.find(':') == std::string::npos ? host + ":" : "[" + host + "]:";
+        return !host.contains(':') ? host + ":" : "[" + host + "]:";
     };
     std::vector<std::string> items = split_list(value);
     for (std::string& item : items) {
@@ -239,7 +238,7 @@ void check_installation(const Installation& installation) {
     for (const HostFile& file : installation.files) {
         const std::filesystem::path path = file.path;
         if (!path.is_absolute() || path.lexically_normal().string() != file.path ||
-            file.path.find('\0') != std::string::npos || file.path.starts_with(kAgentDirectory))
+            file.path.contains('\0') || file.path.starts_with(kAgentDirectory))
             fail(fmt::format("the cluster's file \"{}\" has an invalid path", file.path),
                  ExitCode::bad_data);
     }
@@ -337,7 +336,8 @@ void wait_for_groups(const Session& session, bool as_voter,
         wait_until(describe_group(group.name), step_timeout(session), [&]() -> std::string {
             const status::Status state = read_group_status(session, group.name);
             if (!state.node) return "it is not open: " + state.reason;
-            if (state.cluster_id.empty() && std::ranges::count(empty_groups, group.name)) return "";
+            if (state.cluster_id.empty() && std::ranges::contains(empty_groups, group.name))
+                return "";
             if (group.application == ApplicationKind::attached && group.user != kEtcdUser &&
                 state.application.state == status::Health::absent && !state.cluster_id.empty()) {
                 if (as_voter)

@@ -174,7 +174,7 @@ bool has_joined(const std::string& issuer, const NodeOptions& options) {
     if (issuer.empty()) return true;
     if (!has_running_agent(issuer))
         return std::ranges::any_of(nodes, [&issuer](const pb::NodeIntent& node) {
-            return node.name() == issuer || std::ranges::count(node.addresses(), issuer);
+            return node.name() == issuer || std::ranges::contains(node.addresses(), issuer);
         });
     // An agent answers without an error only if this host has its key and is in its nodelist.
     pb::NodeIntent other;
@@ -515,7 +515,8 @@ Outcome create_cluster(const Session& session, const Consent& consent,
             ExitCode::bad_configuration);
     }
     const SetupPlan plan = plan_creation(host, node, saved, options);
-    if (std::ranges::count(plan.kinds, SetupStep::install)) check_installation(plan.installation);
+    if (std::ranges::contains(plan.kinds, SetupStep::install))
+        check_installation(plan.installation);
     std::string missing;
     Outcome outcome = plan.run(consent, [&](SetupStep step) {
         if (step == SetupStep::install)
@@ -727,7 +728,7 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
                         step_timeout(session) + Seconds(30)};
     const JoinFacts facts = collect_join_facts(issuer, options);
     const SetupPlan plan = plan_join(facts, options);
-    if (std::ranges::count(plan.kinds, SetupStep::install) &&
+    if (std::ranges::contains(plan.kinds, SetupStep::install) &&
         std::ranges::all_of(plan.refusals, &Check::can_be_forced, &Refusal::check))
         check_installation(plan.installation);
     if (plan.refusals.empty() && !plan.installation.starts_empty && !facts.host.data.empty())

@@ -197,7 +197,7 @@ void Restore::collect_facts() {
             RestoreTarget{name, saved.header.index,
                           saved.header.cluster_high == kConvertedEtcdCluster,
                           status::parse_application_kind(saved.application)});
-        if (!std::ranges::count(groups, name)) continue;
+        if (!std::ranges::contains(groups, name)) continue;
         target.status = require_group_status(session_, name, time_limit_.end);
         requests_[name] = make_request(target);
         target.trial = send_backup(name, true);

@@ -120,7 +120,7 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
                             fmt::format("{} is the same arbiter as {}", added, other));
     if (!subtract(next.arbiters, current.arbiters).empty()) {
         for (const status::Arbiter& arbiter : facts.groups.back().arbiters) {
-            if (!arbiter.is_reachable && std::ranges::count(next.arbiters, arbiter.address))
+            if (!arbiter.is_reachable && std::ranges::contains(next.arbiters, arbiter.address))
                 plan.refuse(
                     kArbiterUnreachable,
                     fmt::format("the arbiter {0} does not respond. Start it, or remove it in "
@@ -207,7 +207,7 @@ void plan_effects(const Section& before, const Section& after, const Names& keys
         const std::string group = key.substr(0, key.find('.'));
         if (old_values.text(key) == new_values.text(key) ||
             (setting.name.starts_with('*') &&
-             !(std::ranges::count(groups, group) && std::ranges::count(old_groups, group))))
+             !(std::ranges::contains(groups, group) && std::ranges::contains(old_groups, group))))
             continue;
         if (setting.applies == settings::Applies::on_restart) restarts.insert(setting.program());
         const Names lost = subtract(old_values.list(key), new_values.list(key));
@@ -632,7 +632,7 @@ Section merge_applied_values(const Section& current, const Section& file) {
             setting.type == settings::Type::group ? value : key.substr(0, key.find('.'));
         const bool is_of_group =
             setting.name.starts_with('*') || setting.type == settings::Type::group;
-        if ((is_of_group && std::ranges::count(omitted_groups, group)) || key == "client_port")
+        if ((is_of_group && std::ranges::contains(omitted_groups, group)) || key == "client_port")
             values.try_emplace(key, value);
         if (setting.type == settings::Type::principals &&
             (file.contains(key) || !values.contains(key)))
@@ -652,7 +652,7 @@ void add_group_values(Section& values, const std::string& name, Section group_va
         group_values = {{name + ".application", "attached"}, {name + ".user", kEtcdUser}};
     settings::validate_settings(group_values, "the group's settings");
     Names groups = settings::Values(values).list("groups");
-    if (!std::ranges::count(groups, name)) {
+    if (!std::ranges::contains(groups, name)) {
         groups.push_back(name);
         settings::set_list(values, "groups", groups);
         return values.merge(group_values);
@@ -672,7 +672,7 @@ void add_group_values(Section& values, const std::string& name, Section group_va
 
 void remove_group_values(Section& values, const std::string& name) {
     const Names groups = settings::Values(values).list("groups");
-    if (!std::ranges::count(groups, name))
+    if (!std::ranges::contains(groups, name))
         return print_progress("There is no " + describe_group(name) + ".");
     if (groups.size() == 1)
         fail("a cluster needs at least one group. Add another one first", ExitCode::usage);
@@ -693,7 +693,7 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
     const Section current = settings::get_values(read_local_settings(session).settings());
     const Names listed = settings::Values(current).list("arbiters");
     const bool is_listed = std::ranges::count(listed, address);
-    if (is_listed && (removed == address || !std::ranges::count(listed, removed)))
+    if (is_listed && (removed == address || !std::ranges::contains(listed, removed)))
         return enroll_at_listed_arbiter(session, consent, address, token);
     bool is_removed = false;
     const auto edit = [&](Section& values) {
@@ -702,11 +702,12 @@ Outcome change_arbiters(const Session& session, const Consent& consent, const st
         if (!removed.empty() && !is_removed) {
             const std::string text = fmt::format("{} is not among the arbiters ({})", removed,
                                                  fmt::join(arbiters, ", "));
-            if (!address.empty() && !std::ranges::count(arbiters, address))
+            if (!address.empty() && !std::ranges::contains(arbiters, address))
                 fail(text, ExitCode::usage);
             print_progress(text + ".");
         }
-        if (!address.empty() && !std::ranges::count(arbiters, address)) arbiters.push_back(address);
+        if (!address.empty() && !std::ranges::contains(arbiters, address))
+            arbiters.push_back(address);
         settings::set_list(values, "arbiters", arbiters);
     };
     const auto amend = [&](SettingsPlan& plan, const Names&) {

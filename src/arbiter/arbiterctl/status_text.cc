@@ -199,7 +199,7 @@ std::string status_text(const pb::ArbiterStatus& status, int64_t now_ms) {
                               abandoned ? "-" : std::to_string(record.in_sync().epoch()),
                               describe_effect_of_stop(entry, record, in_sync)};
             // Each restore of a group leaves one abandoned record.
-            if (!abandoned || !std::ranges::count(groups, row)) groups.push_back(std::move(row));
+            if (!abandoned || !std::ranges::contains(groups, row)) groups.push_back(std::move(row));
         }
     }
     text += "\n" + ctl::format_table(clusters);

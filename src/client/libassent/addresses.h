@@ -13,7 +13,7 @@
 
 namespace assent {
 
-inline bool is_path(const std::string& address) { return address.find('/') != std::string::npos; }
+inline bool is_path(const std::string& address) { return address.contains('/'); }
 
 // Splits `text` at commas and whitespace.
 inline std::vector<std::string> split_addresses(const std::string& text) {

@@ -148,8 +148,7 @@ void DaemonSession::fail_over(pb::Code code, const std::string& reason) {
 void DaemonSession::connect_to_remaining(Time now) {
     resolved_count_ = addresses_.size();
     const auto was_abandoned = [this](const SocketAddress& a) {
-        return std::find(abandoned_addresses_.begin(), abandoned_addresses_.end(),
-                         address_bytes(a)) != abandoned_addresses_.end();
+        return std::ranges::contains(abandoned_addresses_, address_bytes(a));
     };
     if (std::all_of(addresses_.begin(), addresses_.end(), was_abandoned))
         abandoned_addresses_.clear();
@@ -512,7 +511,7 @@ void DaemonSession::close_and_schedule_retry(Time now) {
         // recovered.
         abandoned_addresses_.clear();
     }
-    if (attempt_errors_.find(reason_) == std::string::npos)
+    if (!attempt_errors_.contains(reason_))
         attempt_errors_ += (attempt_errors_.empty() ? "" : "; ") + reason_;
     if (was_up && now - started_at_ > kMaxBackoff) begin_round();
     if (was_up && server_count() > 1) timeout_ = std::min(timeout_, reconnect_limit_);

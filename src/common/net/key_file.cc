@@ -83,7 +83,7 @@ void KeyTable::replace(const std::vector<TlsKey>& keys) {
 
 bool KeyTable::would_revoke(const std::vector<TlsKey>& keys) const {
     return std::ranges::any_of(keys_, [&keys](const auto& item) {
-        return !std::ranges::count(keys, TlsKey{item.first, item.second.secret});
+        return !std::ranges::contains(keys, TlsKey{item.first, item.second.secret});
     });
 }
 

@@ -24,7 +24,7 @@ bool names_plausible_version(const std::string& text) {
 // RocksDB has no codes for a newer format and for a lock, so this function reads its messages.
 ErrorClass classify_error(const rocksdb::Status& status) {
     const std::string text = status.ToString();
-    const auto mentions = [&](const char* part) { return text.find(part) != std::string::npos; };
+    const auto mentions = [&](const char* part) { return text.contains(part); };
     if (names_plausible_version(text) || mentions("VersionEdit: unknown tag") ||
         mentions("custom field not supported"))
         return ErrorClass::newer_format;

@@ -171,7 +171,7 @@ Result<void> check_value(const Setting& setting, const std::string& value) {
         std::ranges::any_of(value, [](unsigned char c) { return c < ' ' && c != '\t'; }))
         return Error{"one line without surrounding spaces"};
     const std::vector<std::string> choices = split_list(setting.choices);
-    if (std::ranges::count(choices, value)) return {};
+    if (std::ranges::contains(choices, value)) return {};
     std::string alternatives = fmt::format("{}", fmt::join(choices, " or "));
     if (setting.type == choice) return Error{alternatives};
     if (setting.type == number || setting.type == size) {
@@ -237,7 +237,7 @@ bool is_valid_group_name(std::string_view name) {
                                               "device", "health"};
     return name.size() <= 32 && consists_of(name, "-_") && std::islower(uint8_t(name[0])) &&
            std::ranges::none_of(name, [](unsigned char c) { return std::isupper(c); }) &&
-           !name.starts_with("assent-") && !std::ranges::count(kReserved, name) &&
+           !name.starts_with("assent-") && !std::ranges::contains(kReserved, name) &&
            !std::ranges::count(kSettings, name, &Setting::name);
 }
 

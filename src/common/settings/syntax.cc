@@ -65,8 +65,7 @@ class ConfFileParser {
         if (brace != line.npos && (is_for_corosync_ || brace < colon))
             return open_section(line, brace);
         if (colon != line.npos) return set_key(line, colon);
-        if (line.find('}') == std::string_view::npos)
-            fail(line_number_, "expected \"key: value\" or a section");
+        if (!line.contains('}')) fail(line_number_, "expected \"key: value\" or a section");
         if (line != "}") fail(line_number_, "\"}\" must be on a line of its own");
         close_section();
     }

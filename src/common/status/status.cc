@@ -19,7 +19,7 @@ std::vector<ListedParticipant> list_participants(const Participants& lists) {
     return participants;
 }
 
-bool has_node(const Nodes& nodes, uint32_t node) { return std::ranges::count(nodes, node) > 0; }
+bool has_node(const Nodes& nodes, uint32_t node) { return std::ranges::contains(nodes, node); }
 
 bool is_seen_by_arbiter(const Participants& lists, uint32_t node) {
     return std::ranges::any_of(lists.arbiters, [node](const Arbiter& arbiter) {

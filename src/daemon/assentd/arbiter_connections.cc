@@ -139,7 +139,7 @@ void ArbiterConnections::set_placement_problems(
 }
 
 bool ArbiterConnections::has_retired(const Arbiter& arbiter, const std::string& group) const {
-    return std::ranges::count(arbiter.retired, get_cluster_(group)) > 0;
+    return std::ranges::contains(arbiter.retired, get_cluster_(group));
 }
 
 event::ArbiterConnection ArbiterConnections::describe_connection(const std::string& group,

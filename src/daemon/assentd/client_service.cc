@@ -72,7 +72,7 @@ pb::ClusterSettings select_program_settings(const NodeSettings& all) {
     const auto gateway_keys = settings::Values(values).list("assent-gateway.keys");
     for (pb::ClientKey key : all.document.keys()) {
         key.set_secret(net::digest_secret(key.secret()));
-        if (std::ranges::count(gateway_keys, key.name())) *part.add_keys() = std::move(key);
+        if (std::ranges::contains(gateway_keys, key.name())) *part.add_keys() = std::move(key);
     }
     return part;
 }

@@ -409,7 +409,7 @@ void Daemon::update_nodes_serving_all_groups() {
         const std::vector<NodeId> serving = (*group)->replica().list_serving_nodes();
         if (serving.empty()) continue;
         if (!common) common = serving;
-        std::erase_if(*common, [&](NodeId node) { return std::ranges::count(serving, node) == 0; });
+        std::erase_if(*common, [&](NodeId node) { return !std::ranges::contains(serving, node); });
     }
     for (auto& [name, group] : groups_) (*group)->reporter().set_nodes_serving_all_groups(common);
 }
@@ -451,7 +451,7 @@ std::string Daemon::report_problems() {
     for (std::string& text : keeper_.list_problems()) problems.push_back(std::move(text));
     if (!listen_problem_.empty()) problems.push_back(listen_problem_);
     for (const std::string& text : problems)
-        if (!std::ranges::count(logged_problems_, text)) log_long_error(text);
+        if (!std::ranges::contains(logged_problems_, text)) log_long_error(text);
     if (problems.empty() && !logged_problems_.empty())
         ASSENT_NOTICE("a previously reported configuration problem has been resolved");
     logged_problems_ = problems;

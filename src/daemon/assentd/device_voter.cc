@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kMaxFileBytes = 4096;
 
 bool is_in_ring(const DeviceState& device, NodeId node) {
-    return std::ranges::count(device.nodes, node) > 0;
+    return std::ranges::contains(device.nodes, node);
 }
 
 }  // namespace

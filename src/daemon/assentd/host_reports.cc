@@ -111,12 +111,12 @@ void HostReports::reload_digests() try {
 
 void HostReports::on_connections(const std::vector<NodeId>& up) {
     for (const NodeId node : up) {
-        if (std::ranges::count(connected_, node)) continue;
+        if (std::ranges::contains(connected_, node)) continue;
         send_report(node);
         record_contact(node, /*is_up=*/true);
     }
     for (const NodeId node : std::exchange(connected_, up))
-        if (!std::ranges::count(up, node)) record_contact(node, /*is_up=*/false);
+        if (!std::ranges::contains(up, node)) record_contact(node, /*is_up=*/false);
 }
 
 // The limit applies to each node, so that an unstable node cannot displace the loss of another.
@@ -154,7 +154,7 @@ void HostReports::on_report(NodeId from, const std::string& bytes) {
 pb::Hosts HostReports::report_with_history() const {
     pb::Hosts hosts = current_reports();
     for (const auto& [node, report] : peer_reports_)
-        if (!std::ranges::count(connected_, node)) *hosts.add_lost_hosts() = report;
+        if (!std::ranges::contains(connected_, node)) *hosts.add_lost_hosts() = report;
     hosts.mutable_contacts()->Add(contacts_.begin(), contacts_.end());
     hosts.set_now_ms(uint64_t(wall_now_ms()));
     return hosts;

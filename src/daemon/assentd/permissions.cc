@@ -14,9 +14,7 @@ namespace {
 constexpr std::string_view kKeyPrefix = "key:";
 constexpr char kExporterUser[] = "assent-exporter";
 
-bool contains(const auto& items, const auto& item) {
-    return std::find(items.begin(), items.end(), item) != items.end();
-}
+bool contains(const auto& items, const auto& item) { return std::ranges::contains(items, item); }
 
 }  // namespace
 

@@ -203,7 +203,7 @@ void StoreRescue::replay(const ledger::OfflineLedger& ledger) {
             find_skipped_steps(ledger.directives(), entry->index, ledger.last());
         const bool is_write = entry->kind == EntryKind::write;
         const bool is_wanted = attach_.wants_members() ? is_for_application(entry->kind) : is_write;
-        if (!is_wanted || ledger.is_cancelled(entry->index) || std::ranges::count(steps, 0u))
+        if (!is_wanted || ledger.is_cancelled(entry->index) || std::ranges::contains(steps, 0u))
             return;
         pb::ToApplication message;
         // An application can be required to apply only a write that it or a quorum has accepted.

@@ -366,14 +366,14 @@ void Group::on_timer() {
 
 static void log_view_change(const std::vector<NodeId>& previous, const event::View& view) {
     for (const NodeId node : previous) {
-        if (std::ranges::count(view.online_nodes, node)) continue;
+        if (std::ranges::contains(view.online_nodes, node)) continue;
         ASSENT_NOTICE("{:node} is offline: {}", node,
                       std::ranges::count(view.ring_nodes, node)
                           ? "its assentd has stopped"
                           : "corosync has lost contact with it");
     }
     for (const NodeId node : view.online_nodes)
-        if (!std::ranges::count(previous, node)) ASSENT_NOTICE("{:node} is online", node);
+        if (!std::ranges::contains(previous, node)) ASSENT_NOTICE("{:node} is online", node);
 }
 
 void Group::on_event(Event&& event) {

@@ -108,7 +108,7 @@ ClientServer::~ClientServer() {
 
 Result<void> ClientServer::listen(const std::vector<Address>& addresses) {
     std::erase_if(tcp_endpoints_, [&](const TcpEndpoint& endpoint) {
-        return std::find(addresses.begin(), addresses.end(), endpoint.address) == addresses.end();
+        return !std::ranges::contains(addresses, endpoint.address);
     });
     Result<void> result;
     for (const Address& address : addresses) {

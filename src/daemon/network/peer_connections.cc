@@ -34,7 +34,7 @@ std::vector<Address> parse_numeric_addresses(const NodeAddresses& node_addresses
             ASSENT_WARNING(
                 "{}: ignoring the address '{}' from the nodelist because it is not numeric",
                 node_name, ip);
-        else if (std::find(addresses.begin(), addresses.end(), *address) == addresses.end())
+        else if (!std::ranges::contains(addresses, *address))
             addresses.push_back(*address);
     }
     return addresses;
@@ -96,8 +96,7 @@ void PeerConnections::listen(const NodeAddresses& addresses) {
     // has no network address.
     if (configured.empty()) return;
     std::erase_if(listen_endpoints_, [&](const ListenEndpoint& endpoint) {
-        return std::find(configured.begin(), configured.end(), endpoint.address) ==
-               configured.end();
+        return !std::ranges::contains(configured, endpoint.address);
     });
     for (const Address& address : configured) {
         if (std::none_of(listen_endpoints_.begin(), listen_endpoints_.end(),

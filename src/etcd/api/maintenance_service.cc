@@ -115,7 +115,7 @@ void MaintenanceService::answer_member_list(Call& call) {
     std::string used_url = has_configured_urls_ && !is_local ? "" : get_used_url(call);
     for (const pb::Member& other : announced) {
         // Some clients send the first of their endpoints to all nodes.
-        if (std::ranges::count(other.clienturls(), used_url) > 0) used_url.clear();
+        if (std::ranges::contains(other.clienturls(), used_url)) used_url.clear();
     }
     for (const ClusterStatus::Member& node : nodes) {
         pb::Member& member = *response.add_members();

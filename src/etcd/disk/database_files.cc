@@ -144,8 +144,8 @@ std::string DatabaseFiles::get_damage_marker_path() const {
 
 bool DatabaseFiles::has_database() const {
     const std::vector<std::string> names = list_files();
-    const bool has_current = std::ranges::count(names, "CURRENT") > 0;
-    check_intact(std::ranges::count(names, kDamageMarker) == 0,
+    const bool has_current = std::ranges::contains(names, "CURRENT");
+    check_intact(!std::ranges::contains(names, kDamageMarker),
                  "an earlier run has found it to be damaged", StorageStep::open);
     check_intact(!rocks::has_lost_current_file(directory_), "the file CURRENT is missing",
                  StorageStep::open);
@@ -169,7 +169,7 @@ void DatabaseFiles::open(OpenMode mode) {
     } else {
         std::vector<std::string> names;
         check(rocksdb::DB::ListColumnFamilies(options, directory_, &names), StorageStep::open);
-        if (std::ranges::count(names, kValueFamily) == 0) families.pop_back();
+        if (!std::ranges::contains(names, kValueFamily)) families.pop_back();
         status = rocksdb::DB::OpenForReadOnly(options, directory_, families, &families_, &opened);
     }
     db_ = take_database(opened);

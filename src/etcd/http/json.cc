@@ -115,7 +115,7 @@ Converted decode_json_request(const Route& route, std::string_view json,
     const bool has_text =
         route.method >= Method::authenticate && route.method < Method::role_grant_permission;
     std::string unbroken;
-    if (!has_text && json.find('\\') != std::string_view::npos) {
+    if (!has_text && json.contains('\\')) {
         unbroken = remove_escaped_line_breaks(json);
         json = unbroken;
     }

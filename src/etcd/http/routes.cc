@@ -163,7 +163,7 @@ Status explain_missing_route(std::string_view path) {
     for (char& c : lowercase) c = static_cast<char>(std::tolower(c));
     const char* advice = "see CALLS in assent-etcd(8)";
     for (const auto& [word, text] : kAdvice) {
-        if (lowercase.find(word) == std::string::npos) continue;
+        if (!lowercase.contains(word)) continue;
         advice = text;
         break;
     }

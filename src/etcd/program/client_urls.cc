@@ -47,7 +47,7 @@ std::vector<std::string> choose_client_urls(const Config& config, const ClusterS
                 continue;
             if (endpoint.is_wildcard())
                 authority.replace(0, authority.rfind(':'), format_host(own->address));
-            if (std::ranges::count(urls, scheme + authority) == 0)
+            if (!std::ranges::contains(urls, scheme + authority))
                 urls.push_back(scheme + authority);
         }
     };

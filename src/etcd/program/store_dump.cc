@@ -180,7 +180,7 @@ StoreDump read_etcd_dump(std::string_view file) {
     require_of_dump(reader.visit_bucket("key", add_key), "the file is not a database of etcd");
     // A compaction can remove all traces of the last revisions from the keys.
     reader.visit_bucket("meta", [&](std::string_view key, std::string_view value) {
-        if (std::ranges::count(kCompactionKeys, key) > 0) raise_revision(value);
+        if (std::ranges::contains(kCompactionKeys, key)) raise_revision(value);
     });
     reader.visit_bucket("lease", [&](std::string_view, std::string_view value) {
         const auto lease = parse_dumped<pb::BoltLease>(value, "a lease is malformed");

@@ -72,7 +72,7 @@ void Gateway::adopt_settings(const Result<pb::LocalSettings>& local) {
     const Section values = settings::get_values(local->settings());
     const auto names = settings::Values(values).list("assent-gateway.keys");
     for (const pb::ClientKey& key : local->settings().keys()) {
-        if (std::ranges::count(names, key.name()))
+        if (std::ranges::contains(names, key.name()))
             keys.push_back({settings::format_identity(key), local->has_secrets()
                                                                 ? net::digest_secret(key.secret())
                                                                 : key.secret()});
@@ -147,8 +147,8 @@ std::optional<std::string> Gateway::authenticate(const http::Request& request) c
 
 bool Gateway::has_permitted_origin(const http::Request& request) const {
     const auto origin = request.find_header("origin");
-    return origin &&
-           (std::ranges::count(origins_, *origin) || std::ranges::count(origins_, *origin + "/"));
+    return origin && (std::ranges::contains(origins_, *origin) ||
+                      std::ranges::contains(origins_, *origin + "/"));
 }
 
 http::NamedValues Gateway::make_cors_headers(const http::Request& request) const {

@@ -33,7 +33,7 @@ Result<std::string> encode_request_arguments(const http::Request& request,
 
 bool is_empty_result(const calls::Outcome& outcome) {
     constexpr std::string_view kEmpty[] = {"null", "false", "0", "0.0", R"("")", "[]", "{}"};
-    return outcome.status == ASSENT_CALL_OK && std::ranges::count(kEmpty, outcome.result);
+    return outcome.status == ASSENT_CALL_OK && std::ranges::contains(kEmpty, outcome.result);
 }
 
 }  // namespace

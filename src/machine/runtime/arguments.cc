@@ -150,7 +150,7 @@ std::string translate_arguments(std::string_view arguments, const schema::Method
             dropped = &parameter;
         }
     }
-    if (dropped && std::ranges::count(values, std::string_view())) refuse(*dropped);
+    if (dropped && std::ranges::contains(values, std::string_view())) refuse(*dropped);
     return join_arguments(values, target);
 }
 

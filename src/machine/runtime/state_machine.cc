@@ -335,7 +335,7 @@ bool StateMachine::run_step(std::string_view kind, const char* name, pb::Machine
     const auto describe_step = [&] {
         return fmt::format("the {} '{}'", kind, make_printable(name));
     };
-    if (std::ranges::count(skipped_steps_, step_count_)) {
+    if (std::ranges::contains(skipped_steps_, step_count_)) {
         set_failure(result, ASSENT_CALL_FAILED, "it was skipped at the operator's request");
         on_failure_(describe_step(), result);
         return false;

@@ -111,7 +111,7 @@ class Comparer {
             return Error{fmt::format("the field '{}' {}", extend_path(path, field), problem)};
         };
         const auto is_discarded = [&](const Field& field) {
-            return std::ranges::count(discards_, extend_path(path, field)) > 0;
+            return std::ranges::contains(discards_, extend_path(path, field));
         };
         for (const Field& field : source.fields) {
             if (is_discarded(field)) {
@@ -275,7 +275,7 @@ Result<void> check_same_version(const Schema& recorded, const Schema& own) {
 Result<void> check_carry_over(const Schema& older, const Schema& newer, bool has_handler) {
     std::vector<std::string> discards = newer.discards();
     for (const std::string& handler : older.handlers()) {
-        if (std::erase(discards, handler) || std::ranges::count(newer.handlers(), handler))
+        if (std::erase(discards, handler) || std::ranges::contains(newer.handlers(), handler))
             continue;
         return Error{
             fmt::format("it lacks the handler '{}'. Keep the handler, or discard that name",

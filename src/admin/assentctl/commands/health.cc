@@ -138,7 +138,7 @@ struct ShowStatus : Command {
         diagnosis::Findings findings =
             make_overview(observe_cluster(context.session, checker)).findings;
         std::erase_if(findings, [&status](const Finding& finding) {
-            return !finding.groups.empty() && !std::ranges::count(finding.groups, status.group);
+            return !finding.groups.empty() && !std::ranges::contains(finding.groups, status.group);
         });
         if (!findings.empty()) output.text += "\nfindings:" + format_findings(findings);
         return output;

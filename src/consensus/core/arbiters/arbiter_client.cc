@@ -292,7 +292,7 @@ void ArbiterClient::handle_connection_change(const event::ArbiterConnection& cha
     for (const auto& [address, other] : sessions_.all()) {
         const bool is_clone =
             change.id && other.is_connected && other.id == change.id && address != change.address;
-        if (is_clone && std::ranges::count(configured().addresses, address))
+        if (is_clone && std::ranges::contains(configured().addresses, address))
             update_.log(
                 "ALARM: {} and {} are the same arbiter and count only once. Remove one of the "
                 "addresses from the configuration. If the arbiter's host was cloned, wipe the "

@@ -39,7 +39,7 @@ bool would_grant_vote(const ArbiterRecord& record, const ArbiterVoteRequest& req
     if (request.epoch == record.ballot && record.voted_for != request.candidate) return false;
     const InSyncSet& set = record.in_sync;
     const auto is_in_sync = [&set](const VoterId& m) {
-        return std::find(set.voter_ids.begin(), set.voter_ids.end(), m) != set.voter_ids.end();
+        return std::ranges::contains(set.voter_ids, m);
     };
     return !set.epoch || request.last_epoch > set.epoch ||
            std::any_of(request.voters.begin(), request.voters.end(), is_in_sync);

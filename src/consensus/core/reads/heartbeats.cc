@@ -127,7 +127,7 @@ void Heartbeats::send_read_round(bool is_repetition) {
     std::ranges::sort(candidates, std::greater());
     std::vector recipients{options_.node};
     const auto is_recipient = [&recipients](const Voter& voter) {
-        return std::ranges::count(recipients, voter.node) > 0;
+        return std::ranges::contains(recipients, voter.node);
     };
     for (const auto& [id, node] : candidates) {
         if (!is_repetition && is_quorum(in_sync_.quorum(), is_recipient)) break;

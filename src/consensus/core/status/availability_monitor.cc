@@ -351,7 +351,7 @@ Reason AvailabilityMonitor::explain_startup_wait() const {
     if (Reason wait = trust_.explain_wait()) return wait;
     Reason booting{ReasonCode::voters_booting};
     const auto is_ready = [&](const Voter& voter) {
-        return peers_.is_present(voter) && !std::ranges::count(booting.nodes, voter.node);
+        return peers_.is_present(voter) && !std::ranges::contains(booting.nodes, voter.node);
     };
     for (const auto& [node, status] : peers_.latest_statuses()) {
         if (status.is_silent && view_.contains(node)) booting.nodes.push_back(node);

@@ -249,8 +249,7 @@ void Reporter::fill_arbiters(status::Status& out) const {
         if (arbiters_.is_being_retired(address)) continue;
         const ArbiterEndpoint endpoint{address, session.id};
         const auto contains_endpoint = [&endpoint](const Arbitration& arbitration) {
-            return std::find(arbitration.arbiters.begin(), arbitration.arbiters.end(), endpoint) !=
-                   arbitration.arbiters.end();
+            return std::ranges::contains(arbitration.arbiters, endpoint);
         };
         const bool is_in_config = session.id && (contains_endpoint(config.arbitration) ||
                                                  contains_endpoint(config.outgoing_arbitration));

@@ -326,9 +326,7 @@ bool LedgerTrust::shares_history_with_master(const Voter& voter) const {
     const bool has_epoch_entry =
         status->last.epoch == hard_state_.ballot() && status->epoch_digest &&
         digests_agree(status->epoch_digest, comparison_.epoch_entry.digest);
-    const bool has_diverged =
-        std::find(status->diverged_nodes.begin(), status->diverged_nodes.end(), master) !=
-        status->diverged_nodes.end();
+    const bool has_diverged = std::ranges::contains(status->diverged_nodes, master);
     return has_epoch_entry && !has_diverged;
 }
 
@@ -363,8 +361,7 @@ bool LedgerTrust::has_different_history(const Voter& voter) const {
     if (voter.node == options_.node) return false;
     if (is_missing_entries_of({voter.node, voter.ledger})) return true;
     const Status* status = peers_.latest_status(voter.node);
-    return status && std::find(status->diverged_nodes.begin(), status->diverged_nodes.end(),
-                               options_.node) != status->diverged_nodes.end();
+    return status && std::ranges::contains(status->diverged_nodes, options_.node);
 }
 
 std::vector<NodeId> LedgerTrust::list_diverged_nodes() const {

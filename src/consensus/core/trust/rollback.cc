@@ -252,9 +252,7 @@ LogText LedgerTrust::find_live_rollback_evidence(const Status& status,
 // incarnation.
 void LedgerTrust::check_dropped_messages(NodeId sender, const Status& status) {
     constexpr int64_t kMaxDropPeriodUs = 5 * kResponseTimeoutUs;
-    if (std::find(status.dropped_incarnations.begin(), status.dropped_incarnations.end(),
-                  options_.incarnation) == status.dropped_incarnations.end())
-        return;
+    if (!std::ranges::contains(status.dropped_incarnations, options_.incarnation)) return;
     const int64_t now_us = context_.now_us();
     Witness& witness = witnesses_[sender];
     if (!witness.first_drop_us || now_us - witness.last_drop_us > kMaxDropPeriodUs)

@@ -54,7 +54,7 @@ class QueryTable {
     // `stalled_id` is the query that an unhealthy application names, if it names its queries.
     bool is_running(Token token, std::optional<uint64_t> stalled_id) const {
         if (parked_.contains(token)) return parked_.at(token).id == stalled_id;
-        if (!active_.contains(token)) return std::ranges::count(interrupted_, token) != 0;
+        if (!active_.contains(token)) return std::ranges::contains(interrupted_, token);
         const PendingQuery& query = active_.at(token);
         if (query.is_suspect) return true;
         if (query.is_sent && query.is_watch && stalled_id) return query.id == stalled_id;

@@ -95,7 +95,7 @@ bool SocketSession::is_applying_isolated_write() const {
 void SocketSession::send_decided_entry(const DecidedEntry& decided, int64_t now_us) {
     const Entry& entry = *decided.entry;
     const std::vector<uint32_t> skipped_steps = find_skipped_steps(core_, entry.index);
-    const bool is_omitted = decided.cancel || std::ranges::count(skipped_steps, 0u);
+    const bool is_omitted = decided.cancel || std::ranges::contains(skipped_steps, 0u);
     const bool is_tracking =
         last_tracked_index_ == delivered_index_ && write_indexes_.size() < kMaxTrackedWrites;
     delivered_index_ = entry.index;

@@ -64,7 +64,7 @@ void Digests::on_connections(const std::vector<NodeId>& connected) {
     forwarded.set_group(group_);
     for (const auto& [index, digest] : own->second) append_digest(forwarded, index, digest);
     for (NodeId node : connected) {
-        if (std::find(before.begin(), before.end(), node) != before.end()) continue;
+        if (std::ranges::contains(before, node)) continue;
         peers_.forward(node, forwarded.SerializeAsString());
     }
 }

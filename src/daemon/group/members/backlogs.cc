@@ -149,7 +149,7 @@ void Backlogs::release_for_full_disks(const pb::MemberReport& report) {
     if (!core_.is_master() || now_us < next_release_us_) return;
     std::optional<Index> oldest;
     for (const auto& [node, held] : held_entries_) {
-        if (std::ranges::count(report.full_nodes(), node.value) &&
+        if (std::ranges::contains(report.full_nodes(), node.value) &&
             now_us - held.time_us < kHeldEntriesLifetimeUs && held.index > released_upto_)
             oldest = std::min(held.index, oldest.value_or(held.index));
     }

@@ -58,7 +58,7 @@ bool MemberService::handle_request(uint64_t session, const pb::Request& request)
 bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& write) {
     const Config& config = core_.config();
     for (const uint32_t node : write.awaited_acks().nodes()) {
-        if (config.voters.empty() || std::ranges::count(core_.online_nodes(), NodeId(node)) ||
+        if (config.voters.empty() || std::ranges::contains(core_.online_nodes(), NodeId(node)) ||
             std::ranges::count(config.voters, NodeId(node), &Voter::node))
             continue;
         pb::Reply reply;

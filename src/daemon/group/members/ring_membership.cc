@@ -14,7 +14,7 @@ void RingMembership::handle_peer_ring(const pb::MemberEvents::Ring& ring) {
 }
 
 bool RingMembership::has_lost(NodeId node) const {
-    if (peer_ring_) return !std::ranges::count(peer_ring_->nodes(), node.value);
+    if (peer_ring_) return !std::ranges::contains(peer_ring_->nodes(), node.value);
     return view_ && !std::ranges::binary_search(view_->ring_nodes, node);
 }
 

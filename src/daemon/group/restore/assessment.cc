@@ -101,7 +101,7 @@ void assess_quorums(const Survey& survey, const std::map<ClusterId, Ledgers>& cl
 uint32_t count_required_voters(const Survey& survey, const Assessment& result) {
     uint32_t present = 0, working = 0;
     for (const auto& [node, report] : survey.reports) {
-        if (survey.non_voters.contains(node) || !std::ranges::count(survey.nodelist, node))
+        if (survey.non_voters.contains(node) || !std::ranges::contains(survey.nodelist, node))
             continue;
         ++present;
         if (const pb::LedgerSummary* ledger = find_ledger(report)) working += ledger->has_holders();

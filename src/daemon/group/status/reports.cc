@@ -53,7 +53,7 @@ NodeId find_starved_node(const Reports& reports, NodeId master, const std::vecto
     // delaying them.
     if (own == reports.times.end() || !own->second.has_writers) return {};
     for (const auto& [node, times] : reports.times) {
-        const bool is_awaited = times.has_writers || std::count(needed.begin(), needed.end(), node);
+        const bool is_awaited = times.has_writers || std::ranges::contains(needed, node);
         if (is_awaited && times.stall_us >= Timings::kSlowThresholdUs) return node;
     }
     return {};

@@ -71,7 +71,7 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
         response.mutable_snapshot_ack();
         send_to_receiver(found->second, response);
         const Snapshots::Client client{0, forwarded.key(), kNever, &found->second};
-        if (mismatched_nodes_.empty() || std::ranges::count(mismatched_nodes_, from))
+        if (mismatched_nodes_.empty() || std::ranges::contains(mismatched_nodes_, from))
             return driver_->save_snapshot(client);
         return driver_->snapshots().refuse(
             client, pb::BUSY,
