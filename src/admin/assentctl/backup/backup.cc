@@ -196,9 +196,13 @@ struct RestoreCommand : Command {
 };
 
 struct ImportGroup : Command {
-    admin::RestoreOptions options{{}, "/var/backups/assent", 0, "", nullptr, report_progress};
+    admin::RestoreOptions options;
     std::string name;
 
+    ImportGroup() {
+        options.directory = "/var/backups/assent";
+        options.report = report_progress;
+    }
     void declare(Arguments& arguments) override {
         arguments.add_text("NAME", name, "a group whose application on this node has the data");
         arguments.add_consent(options.consent, admin::kRestoreChecks);

@@ -276,12 +276,12 @@ void Coordinator::ask_arbiter(const std::string& address, const ClusterId& clust
     // The arbiter grants this vote whatever its in-sync set is, and accepts no set afterwards. The
     // assessment then applies rule R13 to the final set.
     const VoterId candidate{cohort_.node(), LedgerId(1)};
-    ArbiterRequest request = ArbiterQuery{};
+    OutgoingArbiterRequest out{address, ++last_question_id_, ArbiterQuery{}, cluster};
     if (should_retire)
-        request = ArbiterVoteRequest{kAbandonedEpoch, candidate, {candidate}, kAbandonedEpoch};
-    questions_[++last_question_id_] = {cluster, arbiter->second};
+        out.request = ArbiterVoteRequest{kAbandonedEpoch, candidate, {candidate}, kAbandonedEpoch};
+    questions_[out.id] = {cluster, arbiter->second};
     if (questions_.size() > kMaxQuestions) questions_.erase(questions_.begin());
-    ports_.arbiters->send_request(cluster, {address, last_question_id_, request, cluster});
+    ports_.arbiters->send_request(cluster, out);
 }
 
 bool Coordinator::intercept_event(const Event& event) {
