@@ -471,7 +471,7 @@ def test_browser_calls_and_watches_only_from_a_configured_origin():
 @pytest.mark.manual
 @pytest.mark.time_limit(900)
 def test_every_type_passes_through_two_generated_clients():
-    """Needs npm and access to its registry."""
+    """Needs npm and access to its registry. openapi-ts 0.99 does not work with TypeScript 7."""
     if not shutil.which("npm"):
         pytest.skip("the test requires npm")
     with start_tenants(size=1, release="Mirror") as tenants:
@@ -488,8 +488,8 @@ def test_every_type_passes_through_two_generated_clients():
             with open(os.path.join(directory, name), "w") as file:
                 file.write(text)
         for command in (
-            "npm install --ignore-scripts swagger-typescript-api@13.14 @hey-api/openapi-ts@0.99 "
-            "typescript@5.9",
+            "npm install --ignore-scripts swagger-typescript-api@13.15 @hey-api/openapi-ts@0.99 "
+            "typescript@6.0",
             "npx swagger-typescript-api generate --path openapi.json --enum-style union",
             "npx openapi-ts --input ./openapi.json --output hey",
             "npx tsc --strict --skipLibCheck --target es2022 --module commonjs main.ts",
