@@ -37,20 +37,23 @@ $(unoptimized_objects): CXXFLAGS := $(call with_optimization,-O0)
 # A precompiled header saves more than a second per file. It does not fit position-independent code.
 # The examples do not use it, because it would hide missing includes in the public headers.
 EXTRA_DIST += tests/support/precompiled.h
-CLEANFILES += tests/support/precompiled.pch
+CLEANFILES += tests/support/precompiled.pch tests/support/precompiled.pch.sum
 if WITH_PRECOMPILED_HEADER
 precompiled_objects = $(filter-out %.lo examples/% tests/cluster/shim/%,$(unoptimized_objects))
 $(precompiled_objects): CXXFLAGS += -include-pch tests/support/precompiled.pch
 $(precompiled_objects): tests/support/precompiled.pch
 endif
 
-# ccache finds the objects only if this file is identical in every source tree. The compiler
-# therefore runs in / and reads the header from standard input. An upgrade of the compiler or of a
-# library invalidates this file. The rule detects upgrades through the package database, because
-# packaged files keep their old timestamps.
+# clang 22 writes a memory address into this file, so ccache instead identifies it by the checksum
+# of the preprocessed header. The compiler runs in / and reads the header from standard input, so
+# that the checksum is equal in every source tree. An upgrade of the compiler or of a library
+# invalidates this file. The rule detects upgrades through the package database, because packaged
+# files keep their old timestamps.
+precompile = cd / && $(CXX) $(DEFS) $(ASSENT_CPPFLAGS) $(PROTOBUF_CFLAGS) $(CPPFLAGS) \
+	$(AM_CXXFLAGS) $(call with_optimization,-O0) -x c++-header -o - -
 tests/support/precompiled.pch: tests/support/precompiled.h config.status \
 	    $(wildcard /var/lib/dpkg/status /var/lib/rpm/rpmdb.sqlite)
-	$(AM_V_GEN)$(MKDIR_P) $(@D) && (cd / && $(CXX) $(DEFS) $(ASSENT_CPPFLAGS) \
-	    $(PROTOBUF_CFLAGS) $(CPPFLAGS) $(AM_CXXFLAGS) $(call with_optimization,-O0) \
-	    -fpch-instantiate-templates -Xclang -fno-pch-timestamp -x c++-header -o - -) <$< \
-	    >$@.new && mv $@.new $@
+	$(AM_V_GEN)$(MKDIR_P) $(@D) && ($(precompile) -E -dD) <$< >$@.new && \
+	    sha256sum <$@.new >$@.sum && \
+	    ($(precompile) -fpch-instantiate-templates -Xclang -fno-pch-timestamp) <$< >$@.new && \
+	    mv $@.new $@
