@@ -55,7 +55,7 @@ class Reader:
         self.variables.touch()
         self.variables.chmod(0o666)
         # The tutorial must put the installation on the PATH itself.
-        installation.env["PATH"] = "/usr/bin:/bin"
+        installation.env["PATH"] = "/usr/local/bin:/usr/bin:/bin"
         self.follow(read_tutorial("1.", "2."))
 
     def wrap_command(self, command):
