@@ -26,15 +26,22 @@ def count_messages(system, path):
     return sum(node[kind][path] for node in read_counters(system) for kind in ("proposals", "acks"))
 
 
-def wait_for_usual_path(system):
-    """Waits until the previous measurement no longer affects the path."""
+def wait_for_usual_path(system, write=lambda: None):
+    """Waits until the previous measurement no longer affects the path.
+
+    A follower learns of the master's return to CPG only from a proposal, which `write` must cause
+    if the last one may have used TCP.
+    """
+
+    def is_usual():
+        write()
+        reasons = [node.get("reason", "") for node in read_counters(system)]
+        if set(reasons) - {"", "configured"}:
+            raise ValueError(reasons)
+        return True
+
     system.cluster.wait_converged(nodes=SERVERS, deadline=60)
-    wait_for(
-        lambda: all(node.get("reason", "") in ("", "configured") for node in read_counters(system)),
-        90,
-        "the nodes to return to their usual path",
-        interval=0.5,
-    )
+    wait_for(is_usual, 90, "the nodes to return to their usual path", interval=0.5)
 
 
 def measure_on_usual_path(measure, system, seconds):
