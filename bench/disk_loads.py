@@ -93,18 +93,6 @@ def run_python_client(system, action, *arguments):
     return host.namespaces.run(argv, timeout=PYTHON_TIMEOUT_S, env=environment).stdout
 
 
-def measure_rejections(system, seconds):
-    refusing, validating = (
-        float(run_python_client(system, "call", method, seconds))
-        for method in ("check_in_command", "check_in_validator")
-    )
-    return {
-        "valid commands/s with a refusal": refusing,
-        "valid commands/s with a validator": validating,
-        "validator : refusal": validating / refusing,
-    }
-
-
 def read_resident_mib(process):
     with open(f"/proc/{process.pid}/statm") as file:
         return int(file.read().split()[1]) * resource.getpagesize() / 2**20
