@@ -113,7 +113,7 @@ void set_local_data_aside() {
 std::string localize_addresses(const std::string& value, const Nodelist& nodes,
                                const pb::NodeIntent& local) {
     const auto with_colon = [](const std::string& host) {
-        return !host.contains(':') ? host + ":" : "[" + host + "]:";
+        return host.contains(':') ? "[" + host + "]:" : host + ":";
     };
     std::vector<std::string> items = split_list(value);
     for (std::string& item : items) {

@@ -14,8 +14,6 @@ namespace {
 constexpr std::string_view kKeyPrefix = "key:";
 constexpr char kExporterUser[] = "assent-exporter";
 
-bool contains(const auto& items, const auto& item) { return std::ranges::contains(items, item); }
-
 }  // namespace
 
 const char* permission_name(Permission permission) {
@@ -80,11 +78,11 @@ GroupPermissions::Grant GroupPermissions::resolve_grant(Permission permission,
 bool GroupPermissions::matches(const Grant& grant, const net::SessionInfo& session) {
     if (grant.matches_all) return true;
     if (!session.local)
-        return contains(grant.identities, "*") ||
-               contains(grant.identities, net::get_principal(session.identity));
-    return contains(grant.uids, session.uid) ||
+        return std::ranges::contains(grant.identities, "*") ||
+               std::ranges::contains(grant.identities, net::get_principal(session.identity));
+    return std::ranges::contains(grant.uids, session.uid) ||
            std::any_of(session.groups.begin(), session.groups.end(),
-                       [&](gid_t group) { return contains(grant.gids, group); });
+                       [&](gid_t group) { return std::ranges::contains(grant.gids, group); });
 }
 
 Permission GroupPermissions::permission_of(const net::SessionInfo& session) const {
