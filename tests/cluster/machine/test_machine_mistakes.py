@@ -250,8 +250,13 @@ def test_failed_command_is_reported_and_logged_with_its_caller():
         assert [call["outcome"] for call in calls] == outcomes
         assert calls[0]["principal"] == "user:root"
         assert start_us <= calls[0]["time_us"] <= time.time() * 1e6
-        check = tenants.cluster[1].ctl("check", as_json=False, timeout=DEADLINE_S).out
-        assert f"20 times, last at index {calls[-1]['index']}" in " ".join(check.split()), check
+
+        # A replica publishes its counts only once per second.
+        def reports_all_failures():
+            check = tenants.cluster[1].ctl("check", as_json=False, timeout=DEADLINE_S).out
+            return f"20 times, last at index {calls[-1]['index']}" in " ".join(check.split())
+
+        wait_for(reports_all_failures, DEADLINE_S, "the finding to count all 20 failures")
         tenants.run_ctl(3, "machine", "clear")
         wait_no_fault(tenants)
 
