@@ -131,12 +131,16 @@ struct ShowStatus : Command {
 
     Output show_group(Context& context) {
         const pb::Reply reply = context.request_status();
-        const status::Status status = require_status(reply);
-        Output output{format_status(status, context.should_use_color()), require_document(reply),
-                      status_to_exit_code(status)};
+        status::Status status = require_status(reply);
+        Output output{"", require_document(reply), status_to_exit_code(status)};
         if (context.is_json()) return output;
-        diagnosis::Findings findings =
-            make_overview(observe_cluster(context.session, checker)).findings;
+        const diagnosis::Facts facts = observe_cluster(context.session, checker);
+        if (status.can_write && facts.is_blocked_by_import(status)) {
+            status.can_write = false;
+            status.reason = "the applications reject all writes until their data is imported";
+        }
+        output.text = format_status(status, context.should_use_color());
+        diagnosis::Findings findings = make_overview(facts).findings;
         std::erase_if(findings, [&status](const Finding& finding) {
             return !finding.groups.empty() && !std::ranges::contains(finding.groups, status.group);
         });
