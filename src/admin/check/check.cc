@@ -195,6 +195,17 @@ void HostChecker::read_corosync_conf(TimePoint deadline, HostFacts& facts) try {
     if (facts.file_error.empty()) facts.file_error = failure.what();
 }
 
+void HostChecker::check_daemon_options(TimePoint deadline, HostFacts& facts) {
+    const auto text = read_file("/etc/default/assentd", 1u << 20);
+    if (!text || !*text) return;
+    if (**text != tested_defaults_ || Clock::now() >= options_test_expiry_) {
+        tested_defaults_ = **text;
+        options_test_ = admin::test_daemon_options(tested_defaults_, deadline);
+        options_test_expiry_ = admin::deadline_after(Seconds(600));
+    }
+    if (!options_test_) facts.daemon_options_error = options_test_.error();
+}
+
 // Only Pacemaker knows which of several sets, rules and names of an option applies. crm_mon reads
 // the file instead of the live CIB, so that it also works while Pacemaker is stopped.
 void HostChecker::query_pacemaker(TimePoint deadline, HostFacts& facts) {
@@ -273,6 +284,7 @@ HostFacts HostChecker::collect_facts(const admin::Session& session, TimePoint de
     resolve_addresses(half(), facts);
     facts.cluster_settings.reset();
     if (is_installed) {
+        check_daemon_options(half(), facts);
         query_pacemaker(half(), facts);
         facts.tools = detect_cluster_tools("/");
         facts.is_pacemaker_disabled =

@@ -30,6 +30,7 @@ class HostChecker {
     static constexpr char kCibPath[] = "/var/lib/pacemaker/cib/cib.xml";
 
     void read_corosync_conf(admin::TimePoint deadline, diagnosis::HostFacts& facts);
+    void check_daemon_options(admin::TimePoint deadline, diagnosis::HostFacts& facts);
     void query_pacemaker(admin::TimePoint deadline, diagnosis::HostFacts& facts);
     void resolve_addresses(admin::TimePoint deadline, diagnosis::HostFacts& facts);
 
@@ -37,6 +38,9 @@ class HostChecker {
     std::string tested_conf_;
     Result<void> conf_test_;
     admin::TimePoint conf_test_expiry_;
+    std::string tested_defaults_;
+    Result<void> options_test_;
+    admin::TimePoint options_test_expiry_;
     FileWatch cib_watch_{kCibPath};
     Result<diagnosis::PacemakerPolicy> pacemaker_ = diagnosis::PacemakerPolicy();
     admin::TimePoint pacemaker_expiry_;

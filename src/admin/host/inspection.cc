@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "admin/host/host_files.h"
+#include "common/base/exit_code.h"
 #include "common/base/process.h"
 #include "common/net/gnutls_wrappers.h"
 #include "common/net/token_key.h"
@@ -123,6 +124,25 @@ Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline) {
         return Error{line};
     }
     return Error{"'corosync -t' fails"};
+}
+
+Result<void> test_daemon_options(const std::string& defaults, TimePoint deadline) {
+    constexpr std::string_view kAssignment = "ASSENTD_OPTIONS=";
+    std::string options;
+    std::istringstream lines(defaults);
+    for (std::string line; std::getline(lines, line);)
+        if (const std::string_view text = trim_blanks(line); text.starts_with(kAssignment))
+            options = text.substr(kAssignment.size());
+    if (options.find_first_of("\"'") == 0 && options.size() > 1 && options.ends_with(options[0]))
+        options = options.substr(1, options.size() - 2);
+    if (options.empty() || options.find_first_of("\"'\\") != options.npos) return {};
+    // systemd passes these options after -f, and splits them at blanks; see systemd.service(5).
+    std::vector<std::string> command{"assentd", "-t"};
+    std::istringstream words(options);
+    for (std::string word; words >> word;) command.push_back(word);
+    const Result<CapturedProgram> test = capture_program(command, {deadline - Clock::now()});
+    if (!test || test->status != W_EXITCODE(int(ExitCode::usage), 0)) return {};
+    return Error{test->output.substr(0, test->output.find('\n'))};
 }
 
 pb::HostInspection inspect_host(const Section& settings,

@@ -1,5 +1,6 @@
 """Tests that `assentctl check` reports real configuration problems, and nothing else."""
 
+import pathlib
 import re
 
 import pytest
@@ -78,6 +79,23 @@ def test_check_reports_configuration_problems():
         wait_findings(node1, "not-reloaded")
         reload(node1)
         wait_findings(node1)
+
+
+def test_options_that_would_keep_assentd_from_restarting_are_reported():
+    def check_with(line):
+        defaults = pathlib.Path(host.namespaces.path("/etc/default/assentd"))
+        defaults.write_text(f"#ASSENTD_OPTIONS=-x\n{line}\n", "ascii")
+        health = host.ctl("check", timeout=20, env={"PATH": host.build.search_path()}).json
+        return [item["cause"] for item in health["findings"] if item["id"] == "conf-broken"]
+
+    with Cluster(1) as cluster:
+        cluster.start()
+        host = cluster[1]
+        [cause] = check_with('ASSENTD_OPTIONS="--log-level verbose"')
+        assert "invalid value 'verbose'" in cause
+        assert check_with("ASSENTD_OPTIONS=--watchdgo=30")
+        assert not check_with("ASSENTD_OPTIONS='--log-level debug'")
+        assert not check_with('ASSENTD_OPTIONS=""')
 
 
 def wait_finding(host, name):

@@ -41,6 +41,12 @@ void ProblemFinder::check_corosync_conf() {
 }
 
 void ProblemFinder::check_assent_conf() {
+    if (!facts_.daemon_options_error.empty()) {
+        add_local("conf-broken", Severity::warning,
+                  "assentd cannot restart on $NODES, because it rejects its options",
+                  "Correct ASSENTD_OPTIONS in /etc/default/assentd");
+        findings_.back() = quote_message(findings_.back(), facts_.daemon_options_error);
+    }
     std::string problem = facts_.assent_conf_error;
     try {
         settings::validate_settings(facts_.assent_conf, facts_.assent_conf_path);

@@ -84,6 +84,8 @@ struct HostFacts : Facts {
     std::string assent_conf_path;
     // The error message if assent.conf cannot be parsed.
     std::string assent_conf_error;
+    // The error message if assentd rejects the options in /etc/default/assentd.
+    std::string daemon_options_error;
     // The cluster's settings, or nothing if this user cannot read them.
     std::optional<Section> cluster_settings = Section();
     // This host's own inspection.
