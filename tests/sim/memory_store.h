@@ -16,7 +16,7 @@ class MemoryStore : public kv::KvStore {
     // Makes the oldest `writes` unflushed writes durable.
     void flush(size_t writes);
     size_t unflushed() const { return unflushed_.size(); }
-    Index durable() const { return durable_; }
+    Index durable() const override { return durable_; }
     void crash();
 
     bool get(std::string_view key, std::string& value) override;

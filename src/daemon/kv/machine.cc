@@ -30,8 +30,9 @@ std::string encode_compare_failure(std::optional<std::string_view> current) {
 
 }  // namespace
 
-Machine::Machine(KvStore& store, const Limits& limits)
-    : store_(store), limits_(limits), leases_(store), effects_(store), scans_(limits) {
+Machine::Machine(KvStore& store, const Limits& limits, ValueSizes* sizes)
+    : store_(store), limits_(limits), sizes_(sizes), leases_(store), effects_(store),
+      scans_(limits) {
     load_state();
 }
 
@@ -55,7 +56,7 @@ void Machine::publish_lease_usage() {
     usage_ = leases_.usage();
 }
 
-LeaseUsage Machine::lease_usage() const {
+std::optional<LeaseUsage> Machine::lease_usage() const {
     const std::lock_guard guard(usage_mutex_);
     return usage_;
 }
@@ -135,7 +136,7 @@ Result<void> Machine::check_sizes(const Write& write) const {
                              limits_.max_write_bytes)};
 }
 
-Result<WriteTraits> Machine::inspect_write(std::string_view request, ValueSizes* sizes) const {
+Result<WriteTraits> Machine::inspect_write(std::string_view request) const {
     const auto write = decode_write(request);
     if (!write) return Error{write.error()};
     if (const Result<void> result = check_sizes(*write); !result) return result.failure();
@@ -147,7 +148,7 @@ Result<WriteTraits> Machine::inspect_write(std::string_view request, ValueSizes*
         // Renewals must be accepted whenever writes that end leases are, because live holders would
         // otherwise lose their leases.
         .may_use_disk_reserve = is_removal || is_renewal || is_conditional_deletion(*write),
-        .work = sizes ? sizes->estimate_work(*write) : 0,
+        .work = sizes_ ? sizes_->estimate_work(*write) : 0,
     };
 }
 

@@ -33,35 +33,61 @@ struct Limits : ScanLimits {
 constexpr size_t kMaxStoredResults = 65'536;
 constexpr uint64_t kMaxStoredResultBytes = 64 << 20;
 
-// See Application for the contracts of the public methods.
-class Machine {
+// Implements the methods of Application that only inspect a kv request and need no store.
+class KvApplicationBase : public Application {
   public:
-    // Resumes from the state in `store`, which must outlive this object.
-    Machine(KvStore& store, const Limits& limits);
+    const char* kind() const final { return "kv"; }
+    uint32_t format() const final { return kFormat; }
+    std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms) const final {
+        return Leases::encode_lease_end(leases, wall_ms);
+    }
+    bool is_lease_end(std::string_view request) const final {
+        return kind_of(request) == WriteKind::end;
+    }
+    bool is_renewal(std::string_view request) const final {
+        return kind_of(request) == WriteKind::renew;
+    }
+    bool is_point_query(std::string_view request) const final;
+    bool is_secrets_query(std::string_view request) const final;
+    std::optional<std::string> redact_secrets(std::string_view request,
+                                              const SecretHasher& hash_secret) const final {
+        return kv::redact_secrets(request, hash_secret);
+    }
+};
 
-    ClusterId cluster() const { return cluster_; }
+class Machine : public KvApplicationBase {
+  public:
+    // Resumes from the state in `store`. The estimate of a write's work comes from `sizes`, and is
+    // 0 if that is null. Both must outlive this object.
+    Machine(KvStore& store, const Limits& limits, ValueSizes* sizes = nullptr);
+
+    ClusterId cluster() const override { return cluster_; }
+    Index durable_applied() const override { return store_.durable(); }
     Index applied() const { return applied_index_; }
-    // The estimate of the work comes from `sizes`, and is 0 if that is null.
-    Result<WriteTraits> inspect_write(std::string_view request, ValueSizes* sizes = nullptr) const;
-    size_t apply(const std::vector<EntryPtr>& entries, std::vector<AppliedResult>& results);
-    Result<std::string> find_result(Index index);
-    Result<std::string> query(std::string_view request, Index applied);
-    std::optional<std::string> query_from_memory(std::string_view request, Index applied);
-    std::optional<Result<std::string>> query_from_store(std::string_view request, Index applied);
-    std::optional<Application::ScanJob> prepare_scan(std::string_view request, Index applied);
-    void prefetch(const std::vector<std::string_view>& requests);
-    uint64_t digest();
-    void take_lease_changes(std::vector<LeaseChange>& changes) { leases_.take_changes(changes); }
-    LeaseUsage lease_usage() const;
-    WriteEffect find_effect(Index index) const { return effects_.find(index); }
-    static bool is_point_query(std::string_view request);
-    static bool is_secrets_query(std::string_view request);
-    Result<SnapshotChunk> save_snapshot_chunk(size_t bytes);
-    void end_save() { serializer_.reset(); }
-    Result<void> load_snapshot_chunk(std::string_view bytes);
-    Result<void> check_snapshot(Index index, const ClusterId& cluster) const;
-    Result<void> install_snapshot(Index index, const ClusterId& cluster);
-    void end_load();
+    Result<WriteTraits> inspect_write(std::string_view request) const override;
+    size_t apply(const std::vector<EntryPtr>& entries,
+                 std::vector<AppliedResult>& results) override;
+    Result<std::string> find_result(Index index) override;
+    Result<std::string> query(std::string_view request, Index applied) override;
+    std::optional<std::string> query_from_memory(std::string_view request, Index applied) override;
+    std::optional<Result<std::string>> query_from_store(std::string_view request,
+                                                        Index applied) override;
+    std::optional<ScanJob> prepare_scan(std::string_view request, Index applied) override;
+    void prefetch(const std::vector<std::string_view>& requests) override;
+    uint64_t digest() override;
+    void take_lease_changes(std::vector<LeaseChange>& changes) override {
+        leases_.take_changes(changes);
+    }
+    std::optional<LeaseUsage> lease_usage() const override;
+    std::optional<WriteEffect> find_effect(Index index) const override {
+        return effects_.find(index);
+    }
+    Result<SnapshotChunk> save_snapshot_chunk(size_t bytes) override;
+    void end_save() override { serializer_.reset(); }
+    Result<void> load_snapshot_chunk(std::string_view bytes) override;
+    Result<void> check_snapshot(Index index, const ClusterId& cluster) const override;
+    Result<void> install_snapshot(Index index, const ClusterId& cluster) override;
+    void end_load() override;
 
   private:
     struct StoredResult {
@@ -98,6 +124,7 @@ class Machine {
 
     KvStore& store_;
     const Limits limits_;
+    ValueSizes* const sizes_;
     Index applied_index_;
     // The index of the entry that is being applied.
     Index current_index_;
@@ -125,32 +152,6 @@ class Machine {
     std::string record_;
     // Used only by query_from_memory(), which runs on another thread.
     std::string memory_query_key_;
-};
-
-// Implements the methods of Application that only inspect a kv request and need no store.
-class KvApplicationBase : public Application {
-  public:
-    const char* kind() const final { return "kv"; }
-    uint32_t format() const final { return kFormat; }
-    std::string encode_lease_end(const std::vector<Lease>& leases, int64_t wall_ms) const final {
-        return Leases::encode_lease_end(leases, wall_ms);
-    }
-    bool is_lease_end(std::string_view request) const final {
-        return kind_of(request) == WriteKind::end;
-    }
-    bool is_renewal(std::string_view request) const final {
-        return kind_of(request) == WriteKind::renew;
-    }
-    bool is_point_query(std::string_view request) const final {
-        return Machine::is_point_query(request);
-    }
-    bool is_secrets_query(std::string_view request) const final {
-        return Machine::is_secrets_query(request);
-    }
-    std::optional<std::string> redact_secrets(std::string_view request,
-                                              const SecretHasher& hash_secret) const final {
-        return kv::redact_secrets(request, hash_secret);
-    }
 };
 
 }  // namespace assent::kv

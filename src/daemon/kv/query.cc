@@ -69,13 +69,13 @@ void Machine::prefetch(const std::vector<std::string_view>& requests) {
 }
 
 // A scan does not qualify, because its pages must all come from the node that holds its view.
-bool Machine::is_point_query(std::string_view request) {
+bool KvApplicationBase::is_point_query(std::string_view request) const {
     return find_key_to_get(request).has_value();
 }
 
 // Checks only the first byte, which is cheap enough for every read. A client cannot bypass the
 // permission check by putting another field first, because query() then omits the secrets.
-bool Machine::is_secrets_query(std::string_view request) {
+bool KvApplicationBase::is_secrets_query(std::string_view request) const {
     return !request.empty() && request[0] == (pb::KvQuery::kSecretsFieldNumber << 3 | 2);
 }
 

@@ -91,8 +91,6 @@ class RocksStore : public KvStore {
 
     // Sets the applied index of the state that was found when the store was opened.
     void set_initial_index(Index applied);
-    // Returns the index of the state that would survive a crash. Thread-safe.
-    Index durable() const { return Index(durable_.load()); }
     // Starts a flush if one is due. Returns false if the write buffer is full and cannot be flushed
     // yet, because the disk is full or too slow.
     bool poll_ready();
@@ -116,6 +114,7 @@ class RocksStore : public KvStore {
     void put(std::string_view key, std::string_view value) override;
     void erase(std::string_view key) override;
     void commit(Index applied, uint64_t entry_bytes) override;
+    Index durable() const override { return Index(durable_.load()); }
     uint64_t estimated_bytes() const override;
     Result<void> load(std::string_view key, std::string_view value) override;
     Result<void> install(Index applied) override;

@@ -70,6 +70,8 @@ class KvStore {
     // in bytes of the entries in the batch.
     virtual void commit(Index applied, uint64_t entry_bytes) = 0;
 
+    // Returns the index of the state that would survive a crash. Thread-safe.
+    virtual Index durable() const = 0;
     // Returns the approximate size of the stored data.
     virtual uint64_t estimated_bytes() const = 0;
 

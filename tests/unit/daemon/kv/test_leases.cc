@@ -164,7 +164,7 @@ TEST_F(LeasesTest, BatchEndsAfterDeletingManyLeasedKeys) {
     }
     std::vector<AppliedResult> results;
     ASSERT_EQ(machine_->apply(end_writes, results), 1u);
-    EXPECT_EQ(machine_->lease_usage().leases.keys, (kLeases - 1) * kTxnsPerLease * kMaxOperations);
+    EXPECT_EQ(machine_->lease_usage()->leases.keys, (kLeases - 1) * kTxnsPerLease * kMaxOperations);
     for (unsigned txn = 0; txn < kLeases * kTxnsPerLease; ++txn)
         EXPECT_EQ(get(std::to_string(txn) + "/7").has_value(), txn % kLeases != 0) << txn;
 }
@@ -261,11 +261,11 @@ TEST_F(LeasesTest, EffectsSurviveASnapshot) {
     write(encode_txn({op(Op::IF_ABSENT, "k"), op(Op::DELETE, "k")}));
     end({1});
     for (int round = 0; round < 2; ++round, reload_from_snapshot()) {
-        EXPECT_EQ(machine_->find_effect(Index(2)).kind, Kind::performed);
-        EXPECT_EQ(machine_->find_effect(Index(3)).kind, Kind::refused);
-        EXPECT_EQ(machine_->find_effect(Index(4)).kind, Kind::refused);
-        EXPECT_EQ(machine_->find_effect(Index(5)).expired_keys->data(), PackedKeys({"k"}).data());
-        EXPECT_EQ(machine_->find_effect(Index(6)).kind, Kind::pending);
+        EXPECT_EQ(machine_->find_effect(Index(2))->kind, Kind::performed);
+        EXPECT_EQ(machine_->find_effect(Index(3))->kind, Kind::refused);
+        EXPECT_EQ(machine_->find_effect(Index(4))->kind, Kind::refused);
+        EXPECT_EQ(machine_->find_effect(Index(5))->expired_keys->data(), PackedKeys({"k"}).data());
+        EXPECT_EQ(machine_->find_effect(Index(6))->kind, Kind::pending);
     }
 }
 
@@ -419,7 +419,7 @@ TEST_F(LeasesTest, RefreshingAKeyLeavesNoEmptyLease) {
         write(leased_put("a", 6));
         write(data);
         EXPECT_EQ(list_leases(), LeaseList());
-        EXPECT_EQ(machine_->lease_usage().leases.bytes, 0u);
+        EXPECT_EQ(machine_->lease_usage()->leases.bytes, 0u);
     }
 }
 
@@ -438,7 +438,7 @@ TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
     while (write(leased_put(key(secret), secret)).status() == pb::KV_OK)
         ASSERT_LT(++secret, 20'000u);
     while (open(++secret).status() == pb::KV_OK) ASSERT_LT(secret, 20'000u);
-    EXPECT_LE(machine_->lease_usage().leases.bytes, kLeaseQuotaBytes);
+    EXPECT_LE(machine_->lease_usage()->leases.bytes, kLeaseQuotaBytes);
     EXPECT_NE(open(++secret, "claim").fencing_number(), 0u);
     EXPECT_EQ(write(leased_put(key(1), ++secret)).status(), pb::KV_OK);
     EXPECT_EQ(write(encode_txn({op(Op::PUT, key(2), "again", 2)})).status(), pb::KV_OK);
@@ -447,7 +447,7 @@ TEST_F(LeasesTest, FullLeaseQuotaBlocksNeitherClaimsNorRefreshes) {
 
 TEST_F(LeasesTest, UsageIsTheSameAfterARestart) {
     const auto usage = [this] {
-        const LeaseUsage u = machine_->lease_usage();
+        const LeaseUsage u = *machine_->lease_usage();
         return std::vector{u.leases.count,   u.leases.keys,  u.claims.held,
                            u.claims.waiting, u.leases.bytes, u.claims.bytes};
     };
@@ -516,8 +516,8 @@ TEST_F(LeasesTest, HidesSecretsFromWatchersAndReaders) {
     pb::KvQuery query;
     query.mutable_secrets();
     const std::string hidden = encode_get("k") + query.SerializeAsString();
-    EXPECT_TRUE(Machine::is_secrets_query(query.SerializeAsString()));
-    EXPECT_TRUE(Machine::is_secrets_query(hidden) ||
+    EXPECT_TRUE(machine_->is_secrets_query(query.SerializeAsString()));
+    EXPECT_TRUE(machine_->is_secrets_query(hidden) ||
                 run_query(hidden).leases(0).terms().secret() == 0);
 }
 
