@@ -120,10 +120,10 @@ struct SessionModel {
 
 AttachedOptions options() {
     AttachedOptions options;
-    options.group = "jobs";
+    options.name = "jobs";
     options.session.window_entries = 4;
     options.session.max_queries = 2;
-    options.results_digest_span = 3;
+    options.digest_every = 3;
     options.session.max_digest_requests = 2;
     options.max_results = 2;
     return options;

@@ -73,12 +73,14 @@ class MemberHarness : public test::FakeEnvironment, public test::NullDriver {
     }
 
     static MemberService::Options make_options() {
-        MemberService::Options options{"bus", {}, {}};
-        options.members.node = options.waits.node = NodeId(1);
-        options.members.redact = [](std::string_view) { return std::nullopt; };
-        options.members.has_pending_writes = [](uint64_t) { return false; };
-        options.members.explain_outage = [] { return std::string(); };
-        options.waits.counts_subscribers = true;
+        MemberService::Options options;
+        options.name = "bus";
+        options.node = NodeId(1);
+        options.backlog_limit_bytes = 0;
+        options.redact = [](std::string_view) { return std::nullopt; };
+        options.has_pending_writes = [](uint64_t) { return false; };
+        options.explain_outage = [] { return std::string(); };
+        options.counts_subscribers = true;
         return options;
     }
 

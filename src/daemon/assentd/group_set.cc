@@ -84,7 +84,7 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
     options.replication = config.replication;
     options.application = group.application;
     options.user = group.user;
-    options.digest_interval = group.digest_interval;
+    options.digest_every = group.digest_interval;
     options.core.auto_bootstrap = false;
     if (group.application == ApplicationKind::settings) {
         options.ledger_segment_bytes = options.ledger_retain_bytes = 1u << 20;

@@ -268,17 +268,10 @@ LocalGroup::LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& op
     invariant_checker_ = std::make_unique<InvariantChecker>(core);
 #endif
 
-    group_options_.name = options_.name;
-    group_options_.node = options_.node;
     group_options_.incarnation = core.incarnation;
     group_options_.random = random_u64;
     group_options_.one_way_hash = hash_secret;
-    group_options_.request_timeout_us = options_.request_timeout_us;
     group_options_.hang_timeout_us = core.master_timeout_us;
-    group_options_.max_write_bytes = options_.max_write_bytes;
-    group_options_.backlog_limit_bytes = options_.backlog_limit_bytes;
-    group_options_.request_space = options_.request_space;
-    group_options_.digest_every = options_.digest_interval;
     group_options_.serves_subscribers = options_.application == ApplicationKind::subscribers;
     // Every node runs the settings, so that group reports the changes for all groups.
     group_options_.logs_view_changes = options_.application == ApplicationKind::settings;

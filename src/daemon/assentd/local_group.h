@@ -24,8 +24,8 @@
 
 namespace assent {
 
-struct LocalGroupOptions {
-    std::string name;
+// LocalGroup fills in those fields of GroupOptions that the settings do not determine.
+struct LocalGroupOptions : GroupOptions {
     // The group's own directory, which must exist.
     std::string state_dir;
     // The file in the run directory that holds the ledger's watermark (rule R25).
@@ -34,8 +34,6 @@ struct LocalGroupOptions {
     status::ReplicationMode replication = status::ReplicationMode::automatic;
     // The user that the attached application runs as. If empty, it is the daemon's user.
     std::string user;
-    uint64_t digest_interval = 0;
-    NodeId node;
     uint64_t ledger_segment_bytes = 64ull << 20;
     uint64_t ledger_retain_bytes = 256ull << 20;
     // Whether the segments are made smaller on a small volume.
@@ -43,17 +41,12 @@ struct LocalGroupOptions {
     // If not 0, the retention is at most the size of the volume divided by this number.
     uint64_t retention_divisor = 0;
     uint64_t ledger_quota_bytes = 8ull << 30;
-    uint64_t backlog_limit_bytes = 256ull << 20;
-    uint64_t max_write_bytes = 1 << 20;
     // The cache that all kv groups share. If it is null, the store creates its own.
     std::shared_ptr<kv::ValueCache> kv_cache;
-    int64_t request_timeout_us = 5'000'000;
     // LocalGroup fills in the node, the incarnation and the random seeds.
     Options core;
     // Implements ports::Ledger::retire().
     std::function<void(const std::string& record)> retire;
-    // See GroupOptions::request_space.
-    std::function<void(const std::vector<NodeId>&)> request_space;
     // Called on the loop's thread if a stored entry cannot be read. The group must then be closed,
     // because other nodes could otherwise wait indefinitely for an entry that only this node has.
     std::function<void(const std::string& reason)> on_damage;
@@ -176,7 +169,7 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     std::unique_ptr<ApplicationRunner> application_;
     std::unique_ptr<StepChecker> invariant_checker_;
     // The state that the constructor has recovered from the disk. start() passes it to the Group.
-    GroupOptions group_options_;
+    GroupOptions group_options_ = options_;
     TransportOptions transport_options_;
     std::unique_ptr<Replica> replica_;
     std::unordered_set<uint64_t> sessions_;

@@ -587,29 +587,21 @@ void Group::on_query_interrupted(Token token) {
 // ---- Members
 
 MemberService::Options Group::member_options() {
-    MemberService::Options result{name(), {}, {}};
-    result.members.node = result.waits.node = options_.node;
-    result.members.max_write_bytes = options_.max_write_bytes;
-    result.members.backlog_limit_bytes = options_.backlog_limit_bytes;
-    result.members.request_space = options_.request_space;
+    MemberService::Options result{options_};
     if (!options_.request_space)
-        result.members.request_space = [this](const auto& nodes) {
-            backlogs().request_space(nodes);
-        };
-    result.members.redact = [this](std::string_view data) {
+        result.request_space = [this](const auto& nodes) { backlogs().request_space(nodes); };
+    result.redact = [this](std::string_view data) {
         return driver_->redact_secrets(data, options_.one_way_hash);
     };
-    result.members.has_pending_writes = [this](uint64_t session) {
+    result.has_pending_writes = [this](uint64_t session) {
         return requests_.has_pending_writes(session);
     };
-    result.members.explain_outage = [this] {
+    result.explain_outage = [this] {
         if (can_accept_renewals()) return std::string();
         const WriteAvailability now = cohort_.apply_stopped_writes(availability());
         return now.reason ? describe(now.reason) : "the group cannot write";
     };
-    result.waits.incarnation = options_.incarnation;
-    result.waits.counts_subscribers = driver_->traits().is_acknowledged_by_subscribers;
-    result.waits.timeout_us = options_.request_timeout_us;
+    result.counts_subscribers = driver_->traits().is_acknowledged_by_subscribers;
     return result;
 }
 

@@ -6,38 +6,20 @@
 
 namespace assent {
 
-namespace {
-
-attached::AttachedOptions make_attached_options(const GroupOptions& options,
-                                                const restore::Cohort& cohort) {
-    attached::AttachedOptions result;
-    result.group = options.name;
-    result.node = options.node;
-    result.incarnation = options.incarnation;
-    result.max_write_bytes = options.max_write_bytes;
-    result.hang_timeout_us = options.hang_timeout_us;
-    result.results_digest_span = options.digest_every;
-    result.divergence = options.divergence;
-    result.invalid_from = options.invalid_from;
-    result.is_retired = std::bind_front(&restore::Cohort::is_retired, &cohort);
-    return result;
-}
-
-}  // namespace
-
 std::unique_ptr<ApplicationDriver> make_driver(const GroupOptions& options,
                                                const restore::Cohort& cohort,
                                                const DecidedEntryCache& cache, const Ports& ports,
                                                Core& core, DriverCallbacks& callbacks) {
-    if (!ports.application)
-        return std::make_unique<attached::AttachedDriver>(make_attached_options(options, cohort),
-                                                          cache, ports, core, callbacks);
-    const BuiltInOptions built_in{options.name, options.node, options.hang_timeout_us,
-                                  options.divergence};
+    if (!ports.application) {
+        attached::AttachedOptions attached_options{options};
+        attached_options.is_retired = std::bind_front(&restore::Cohort::is_retired, &cohort);
+        return std::make_unique<attached::AttachedDriver>(attached_options, cache, ports, core,
+                                                          callbacks);
+    }
     if (options.serves_subscribers)
-        return std::make_unique<SubscriberDriver>(built_in, *ports.application, cache, ports, core,
+        return std::make_unique<SubscriberDriver>(options, *ports.application, cache, ports, core,
                                                   callbacks);
-    return std::make_unique<BuiltInDriver>(built_in, *ports.application, cache, ports, core,
+    return std::make_unique<BuiltInDriver>(options, *ports.application, cache, ports, core,
                                            callbacks);
 }
 

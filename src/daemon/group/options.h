@@ -21,7 +21,8 @@ struct GroupOptions {
     std::function<uint64_t()> random;
     std::function<uint64_t(uint64_t)> one_way_hash;
     int64_t request_timeout_us = 5'000'000;
-    // An application that completes no work within this time is reported as hung or slow.
+    // A built-in application is hung if it completes none of its pending work within this time. An
+    // attached one is then slow, and it is hung if it does not respond to a Ping within this time.
     int64_t hang_timeout_us = 1'000'000;
     // The maximum size of a write to an attached application.
     uint64_t max_write_bytes = 1 << 20;
@@ -31,6 +32,7 @@ struct GroupOptions {
     // must drop a backlog, because all groups share the disks. The default selects this group.
     std::function<void(const std::vector<NodeId>&)> request_space;
     // The number of entries after which the replicas are compared again. 0 disables comparisons.
+    // One digest of an attached application's write results covers the same number of entries.
     uint64_t digest_every = 0;
     // The value that was last passed to ports::Ledger::record_divergence().
     std::string divergence;

@@ -36,7 +36,7 @@ bool is_snapshot_message(const pb::FromApplication& message) {
 
 AttachedDriver::AttachedDriver(AttachedOptions options, const DecidedEntryCache& cache,
                                const Ports& ports, Core& core, DriverCallbacks& callbacks)
-    : ApplicationDriver(options.group, cache, ports, core, callbacks, options.read_bytes),
+    : ApplicationDriver(options.name, cache, ports, core, callbacks, options.read_bytes),
       options_(std::move(options)), persist_hold_([this](Persist&& request) {
           callbacks_.submit_to_ledger(std::move(request), ports_.clock.raw_us());
       }),
@@ -678,7 +678,7 @@ void AttachedDriver::process_results(const std::vector<AppliedResult>& results) 
     if (idle) crashes_.clear_description();
 
     // A digest is reported at each multiple of the span, so that all nodes cover the same writes.
-    const uint64_t span = options_.results_digest_span;
+    const uint64_t span = options_.digest_every;
     if (!span || reported_applied_index_.value / span == before->value / span) return;
     const Index upto(reported_applied_index_.value / span * span), after(upto.value - span);
     if (store_.contains_invalid_entries(upto) || announced > after) return;

@@ -11,30 +11,17 @@
 #include "daemon/group/attached/skip_poll.h"
 #include "daemon/group/attached/store_validity.h"
 #include "daemon/group/attached/write_results.h"
+#include "daemon/group/options.h"
 #include "proto/peer.pb.h"
 
 namespace assent::attached {
 
-struct AttachedOptions {
-    std::string group;
-    NodeId node;
-    Incarnation incarnation;
-    uint64_t max_write_bytes = 1 << 20;
-    // The application is considered hung if it does not respond to a Ping within this time, and
-    // slow if it completes none of its pending work within this time.
-    int64_t hang_timeout_us = 1'000'000;
-    SessionLimits session;
+struct AttachedOptions : GroupOptions {
+    SessionLimits session{};
     // Returns whether a restore has replaced the cluster (rule R22).
     std::function<bool(const ClusterId&)> is_retired = [](const ClusterId&) { return false; };
-    // The number of entries whose write results one digest covers. 0 disables these digests.
-    uint64_t results_digest_span = 0;
     // The size of one ledger read when the application is catching up.
     uint64_t read_bytes = 1 << 20;
-    // The description of a divergence that was recorded before the daemon started, or empty if
-    // there is none.
-    std::string divergence;
-    // See ports::Ledger::record_invalid_from().
-    Index invalid_from;
     // The maximum number and total size of the write results that are cached for retried requests.
     size_t max_results = 65'536;
     uint64_t max_result_bytes = 16 << 20;

@@ -74,17 +74,17 @@ void BuiltInSession::handle_snapshot_steps(std::vector<SnapshotStepResult>& comp
     for (SnapshotStepResult& done : completed) snapshots_.handle_completed_step(std::move(done));
 }
 
-BuiltInDriver::BuiltInDriver(const BuiltInOptions& options, ApplicationThread& thread,
+BuiltInDriver::BuiltInDriver(const GroupOptions& options, ApplicationThread& thread,
                              const DecidedEntryCache& cache, const Ports& ports, Core& core,
                              DriverCallbacks& callbacks)
-    : ApplicationDriver(options.group, cache, ports, core, callbacks), thread_(thread),
+    : ApplicationDriver(options.name, cache, ports, core, callbacks), thread_(thread),
       hang_timeout_us_(options.hang_timeout_us),
       session_(thread,
                [this](const pb::FromApplication& message) {
                    // The built-in application does not violate the protocol.
                    (void)handle_snapshot_message(message);
                }),
-      leases_(options.group, options.node, ports, make_lease_hooks()) {
+      leases_(options.name, options.node, ports, make_lease_hooks()) {
     feed_.restart(next(session_.applied()));
     if (options.divergence.empty()) return;
     if (session_.durable()) {

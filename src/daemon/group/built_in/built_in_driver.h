@@ -9,6 +9,7 @@
 #include "daemon/group/built_in/built_in_snapshots.h"
 #include "daemon/group/built_in/lease_keeper.h"
 #include "daemon/group/driver/application_driver.h"
+#include "daemon/group/options.h"
 
 namespace assent {
 
@@ -60,19 +61,9 @@ class BuiltInSession final : public ApplicationSession {
     std::optional<int64_t> digest_started_us_;
 };
 
-struct BuiltInOptions {
-    std::string group;
-    NodeId node;
-    // The application is considered hung if it completes none of its pending work within this time.
-    int64_t hang_timeout_us = 1'000'000;
-    // The description of a divergence that was recorded before the daemon started, or empty if
-    // there is none.
-    std::string divergence{};
-};
-
 class BuiltInDriver : public ApplicationDriver {
   public:
-    BuiltInDriver(const BuiltInOptions& options, ApplicationThread& thread,
+    BuiltInDriver(const GroupOptions& options, ApplicationThread& thread,
                   const DecidedEntryCache& cache, const Ports& ports, Core& core,
                   DriverCallbacks& callbacks);
 

@@ -157,7 +157,7 @@ void Backlogs::release_for_full_disks(const pb::MemberReport& report) {
     ASSENT_WARNING(
         "group {}: dropping the subscribers' backlogs that start before index {}, because too few "
         "nodes have the disk space to accept writes. Free some space, or lower backlog_limit_bytes",
-        options_.group, *oldest);
+        options_.name, *oldest);
     release(find_next_backlog(*oldest));
     next_release_us_ = now_us + kFullDisksGraceUs;
 }
@@ -213,7 +213,7 @@ void Backlogs::log_warnings(const std::vector<pb::SubscriberBacklog>& backlogs) 
         ASSENT_WARNING(
             "group {}: the subscriber {} on {:node} {}, and the group retains a backlog of at most "
             "{} MiB. Start or resume the subscriber, or see 'assentctl member forget'",
-            options_.group,
+            options_.name,
             backlog.name().empty() ? fmt::format("with process ID {}", backlog.pid())
                                    : "'" + backlog.name() + "'",
             NodeId(backlog.node()),

@@ -76,7 +76,7 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
     std::optional<pb::Reply> refusal = check_join(member);
     if (!refusal && member.follows_ring()) {
         const Result<void> shared =
-            ports_.clients.share_member_lock(session, options_.group,
+            ports_.clients.share_member_lock(session, options_.name,
                                              wire::to_lock_number(member.id()));
         if (!shared) refusal = make_member_reply(pb::BUSY, ASSENT_CAUSE_OVERLOADED, shared.error());
     }
@@ -293,7 +293,7 @@ bool LocalMembers::is_ledger_blocked() const {
 
 bool LocalMembers::is_handle_open(const pb::GroupMember& member) const {
     return member.follows_ring() &&
-           ports_.clients.is_member_lock_held(options_.group, wire::to_lock_number(member.id()));
+           ports_.clients.is_member_lock_held(options_.name, wire::to_lock_number(member.id()));
 }
 
 void LocalMembers::handle_ring_change() {

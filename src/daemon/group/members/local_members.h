@@ -10,6 +10,7 @@
 
 #include "daemon/group/members/event_sender.h"
 #include "daemon/group/members/ring_membership.h"
+#include "daemon/group/options.h"
 #include "daemon/group/ports.h"
 #include "proto/members.pb.h"
 
@@ -17,20 +18,16 @@ namespace assent {
 
 class LocalMembers {
   public:
-    struct Options {
-        std::string group;
-        NodeId node;
-        uint64_t max_write_bytes = 0;
-        uint64_t backlog_limit_bytes = 0;
-        Subscription::Redactor redact;
+    struct Options : GroupOptions {
+        // See AckWaits::Options.
+        bool counts_subscribers = false;
+        Subscription::Redactor redact{};
         // Sends a report to the master, which may be this node. The report may be lost.
-        std::function<void(pb::MemberReport)> send_report;
-        // Calls Backlogs::request_space() for the group that has the largest backlog.
-        std::function<void(const std::vector<NodeId>&)> request_space;
+        std::function<void(pb::MemberReport)> send_report{};
         // Returns whether a write of this session may still enter the ledger.
-        std::function<bool(uint64_t session)> has_pending_writes;
+        std::function<bool(uint64_t session)> has_pending_writes{};
         // Returns why no MEMBERS entry can be decided now, or an empty string.
-        std::function<std::string()> explain_outage;
+        std::function<std::string()> explain_outage{};
     };
 
     // The objects that the references and `ports` refer to must outlive this object.

@@ -9,24 +9,20 @@ namespace assent {
 MemberService::MemberService(const Options& options, const EntryPtr& last_entry,
                              const DecidedEntryCache& cache, ApplicationDriver& driver, Core& core,
                              const Ports& ports)
-    : group_(options.group), node_(options.members.node), core_(core), ports_(ports),
-      roster_(last_entry), backlogs_(connect(options.members), roster_, cache, core, ports),
+    : group_(options.name), node_(options.node), core_(core), ports_(ports), roster_(last_entry),
+      backlogs_(connect(options), roster_, cache, core, ports),
       keeper_(roster_, ring_, backlogs_, core, ports.clock),
-      local_(connect(options.members), roster_, ring_, cache, core, ports),
-      listeners_(options.members, local_, roster_, cache, core, ports),
-      receipts_(options.waits.counts_subscribers ? &local_ : nullptr, driver, core, ports.clock,
+      local_(connect(options), roster_, ring_, cache, core, ports),
+      listeners_(options, local_, roster_, cache, core, ports),
+      receipts_(options.counts_subscribers ? &local_ : nullptr, driver, core, ports.clock,
                 std::bind_front(&MemberService::send_receipts, this)),
-      waits_(connect(options.waits), roster_, cache, core, ports),
-      backlog_requests_(connect(options.members), roster_, cache, core, ports) {}
+      waits_({options.node, options.incarnation, options.counts_subscribers,
+              options.request_timeout_us, std::bind_front(&MemberService::send_query, this)},
+             roster_, cache, core, ports),
+      backlog_requests_(connect(options), roster_, cache, core, ports) {}
 
-LocalMembers::Options MemberService::connect(LocalMembers::Options options) {
-    options.group = group_;
+MemberService::Options MemberService::connect(Options options) {
     options.send_report = std::bind_front(&MemberService::send_report, this);
-    return options;
-}
-
-AckWaits::Options MemberService::connect(AckWaits::Options options) {
-    options.send_query = std::bind_front(&MemberService::send_query, this);
     return options;
 }
 

@@ -15,12 +15,8 @@ namespace assent {
 
 class MemberService {
   public:
-    struct Options {
-        std::string group;
-        // The functions that send messages are ignored.
-        LocalMembers::Options members;
-        AckWaits::Options waits;
-    };
+    // `send_report` is ignored.
+    using Options = LocalMembers::Options;
 
     // `last_entry` is the last decided MEMBERS entry, or null. The objects that the references and
     // `ports` refer to must outlive this object.
@@ -68,8 +64,7 @@ class MemberService {
     uint64_t longest_timeout_ms() const;
 
   private:
-    LocalMembers::Options connect(LocalMembers::Options options);
-    AckWaits::Options connect(AckWaits::Options options);
+    Options connect(Options options);
     void handle_report(NodeId from, pb::MemberReport report);
     void send_report(pb::MemberReport report);
     void send_query(NodeId to, const pb::ReceiptQuery& query);

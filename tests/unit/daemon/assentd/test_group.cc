@@ -90,7 +90,7 @@ class LocalGroupTest : public testing::Test, public test::FakeEnvironment {
         options.state_dir = "/nonexistent/jobs";
         options.application = ApplicationKind::attached;
         options.user = user;
-        options.digest_interval = 1;
+        options.digest_every = 1;
         options.node = NodeId(1);
         options.ledger_segment_bytes = 64 << 10;
         local_group_ = std::make_unique<LocalGroup>(loop_, env_, options);

@@ -102,7 +102,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public Driver
     std::vector<pb::Reply> replies_;
 
     void SetUp() override {
-        options_.group = "jobs";
+        options_.name = "jobs";
         options_.hang_timeout_us = kHungUs;
         open();
     }

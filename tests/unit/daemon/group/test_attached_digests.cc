@@ -7,7 +7,7 @@ namespace {
 class AttachedDigestTest : public AttachedTest {
   protected:
     void SetUp() override {
-        options_.results_digest_span = 2;
+        options_.digest_every = 2;
         AttachedTest::SetUp();
         for (uint64_t i = 1; i <= 4; ++i) append(write_at(i));
     }

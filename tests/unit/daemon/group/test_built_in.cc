@@ -109,8 +109,12 @@ class BuiltInDriverTest : public testing::Test, public FakeEnvironment, public D
     void open(uint64_t durable = 0) {
         runner_ = std::make_unique<ApplicationRunner>(std::make_unique<Noting>(seen_, durable),
                                                       RunnerOptions());
-        driver_ = std::make_unique<BuiltInDriver>(BuiltInOptions{"kv", self, kHungUs}, *runner_,
-                                                  cache(), ports(), *this, *this);
+        GroupOptions options;
+        options.name = "kv";
+        options.node = self;
+        options.hang_timeout_us = kHungUs;
+        driver_ =
+            std::make_unique<BuiltInDriver>(options, *runner_, cache(), ports(), *this, *this);
         loop_.add_fd(runner_->event_fd(), Priority::high, EPOLLIN,
                      [this](uint32_t) { driver_->process_completions(); });
         loop_.on_batch_end([this] {

@@ -17,8 +17,9 @@ class MemberResumptionTest : public testing::Test, public FakeEnvironment {
 TEST_F(MemberResumptionTest, MemberThatFollowsTheRingWaitsBeyondItsTimeout) {
     availability_now.can_write = true;
     NullDriver driver;
-    MemberService::Options options{"bus", {}, {}};
-    options.members.node = options.waits.node = self;
+    MemberService::Options options;
+    options.name = "bus";
+    options.node = self;
     MemberService service(options, nullptr, cache(), driver, *this, ports());
     pb::Request request;
     request.mutable_join()->set_follows_ring(true);
