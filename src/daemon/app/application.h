@@ -66,6 +66,15 @@ struct WriteTraits {
     uint64_t work = 0;
 };
 
+// Returns an empty entry that stands for a cancelled write and only advances the applied index.
+inline EntryPtr make_placeholder(const Entry& entry) {
+    auto placeholder = std::make_shared<Entry>();
+    placeholder->index = entry.index;
+    placeholder->epoch = entry.epoch;
+    placeholder->kind = EntryKind::cancel;
+    return placeholder;
+}
+
 class Application {
   public:
     virtual ~Application() = default;

@@ -19,6 +19,7 @@
 #include "daemon/assentd/memfd_progress_page.h"
 #include "daemon/assentd/processes.h"
 #include "daemon/assentd/sessions.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 namespace {
@@ -33,14 +34,6 @@ Permission select_permission(const net::SessionInfo& session, LocalGroup& group,
         return is_application ? Permission::write : Permission::admin;
     }
     return group->reveals_secrets(request) ? Permission::admin : required_permission(request);
-}
-
-pb::Reply make_refusal(pb::Code code, assent_cause_t cause, const std::string& reason) {
-    pb::Reply reply;
-    reply.set_code(code);
-    reply.set_cause(cause);
-    reply.set_reason(reason);
-    return reply;
 }
 
 pb::Reply refuse_locked_out_client() {

@@ -58,12 +58,8 @@ void apply_entry(kv::Kv& store, const EntryPtr& entry, bool is_cancelled) {
             throw Failure("the copy of the store accepts no writes. Check the free disk space");
         std::this_thread::sleep_for(std::chrono::milliseconds(1));
     }
-    const auto placeholder = std::make_shared<Entry>();
-    placeholder->index = entry->index;
-    placeholder->epoch = entry->epoch;
-    placeholder->kind = EntryKind::cancel;
     std::vector<AppliedResult> results;
-    store.apply({is_cancelled ? placeholder : entry}, results);
+    store.apply({is_cancelled ? make_placeholder(*entry) : entry}, results);
 }
 
 // Returns the history of the resulting state, or none if the ledger does not continue the store.

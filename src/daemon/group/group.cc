@@ -7,6 +7,7 @@
 #include "common/base/log.h"
 #include "common/base/ticks.h"
 #include "daemon/group/make_driver.h"
+#include "daemon/group/messages.h"
 #include "daemon/group/requests/operator_requests.h"
 #include "daemon/group/status/descriptions.h"
 
@@ -480,7 +481,6 @@ void Group::handle_own_reply(const pb::Reply& reply) {
 
 bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) {
     pb::Reply reply;
-    reply.set_id(request.id());
     if (request.has_status() || request.has_participants()) {
         reply.set_json(reporter_.status_json(request.has_participants()));
         const WriteAvailability now = cohort_.apply_stopped_writes(availability());
@@ -494,18 +494,12 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
         reply.mutable_client()->set_creation_index(id.creation_index.value);
         reply.mutable_client()->set_random(id.random);
     } else if (cohort_.is_retiring()) {
-        reply.set_code(pb::BUSY);
-        reply.set_cause(ASSENT_CAUSE_RESTORE_IN_PROGRESS);
-        reply.set_reason("a restore is setting this node's data aside");
+        reply = make_refusal(pb::BUSY, ASSENT_CAUSE_RESTORE_IN_PROGRESS,
+                             "a restore is setting this node's data aside");
     } else if (request.has_restore()) {
-        reply.set_code(pb::BAD_REQUEST);
-        if (const Result<void> valid =
-                validate_operator_request(request, driver_->traits().can_crash);
-            !valid)
-            reply.set_reason(valid.error());
-        else
-            reply = restore_coordinator_.handle_request(request.restore(), connections_);
-        reply.set_id(request.id());
+        const Result<void> valid = validate_operator_request(request, driver_->traits().can_crash);
+        reply = valid ? restore_coordinator_.handle_request(request.restore(), connections_)
+                      : make_reply(pb::BAD_REQUEST, valid.error());
     } else if (request.has_record_backup()) {
         const int64_t wall_ms = ports_.clock.wall_ms();
         reporter_.record_backup(wall_ms);
@@ -513,7 +507,7 @@ bool Group::try_reply_immediately(uint64_t session, const pb::Request& request) 
     } else {
         return false;
     }
-    ports_.clients.reply(session, reply);
+    ports_.clients.complete(session, request.id(), std::move(reply));
     return true;
 }
 
@@ -609,8 +603,7 @@ MemberService::Options Group::member_options() {
 
 void Group::request_bootstrap_from_peers() {
     if (cluster() || cohort_.record().is_pending()) return;
-    pb::Forwarded forwarded;
-    forwarded.set_group(name());
+    pb::Forwarded forwarded = make_forwarded(name());
     forwarded.set_bootstrap(true);
     for (NodeId node : connections_) peers_.forward(node, forwarded.SerializeAsString());
 }

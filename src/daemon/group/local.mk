@@ -69,6 +69,7 @@ group_sources = \
 	src/daemon/group/members/roster.h \
 	src/daemon/group/members/subscription.cc \
 	src/daemon/group/members/subscription.h \
+	src/daemon/group/messages.h \
 	src/daemon/group/options.h \
 	src/daemon/group/ports.h \
 	src/daemon/group/replica_core.h \

@@ -50,6 +50,11 @@ class Clients {
     virtual ~Clients() = default;
     // Completes the request whose ID is in the reply.
     virtual void reply(uint64_t session, const pb::Reply& reply) = 0;
+    // Completes `request` with a reply that has no ID yet.
+    void complete(uint64_t session, uint64_t request, pb::Reply message) {
+        message.set_id(request);
+        reply(session, message);
+    }
     // Sends an intermediate frame of a request that has not been completed yet.
     virtual void send(uint64_t session, uint64_t request, const pb::ServerFrame& frame) = 0;
     // Sends a serialized pb::Watched without its request ID, so that several watches can share the

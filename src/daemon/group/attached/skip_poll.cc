@@ -6,6 +6,7 @@
 
 #include "consensus/core/text.h"
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent::attached {
 
@@ -16,10 +17,7 @@ constexpr uint64_t kMaxPollMs = 1'500;
 constexpr uint64_t kMaxSubmitMs = 3'000;
 
 pb::Reply make_skip_refusal(pb::Code code, const std::string& reason) {
-    pb::Reply reply;
-    reply.set_code(code);
-    reply.set_reason("nothing was skipped: " + reason);
-    return reply;
+    return make_reply(code, "nothing was skipped: " + reason);
 }
 
 // Returns "node 1, node 2" for the replicas that are in `state`, or an empty string.
@@ -109,10 +107,9 @@ void SkipPoll::start(uint64_t session, pb::Request&& request) {
     if (is_skipped(core_, {Index(request.skip().index()), request.skip().step()}))
         return options_.submit(session, std::move(request));
     if (poll_) {
-        pb::Reply reply =
-            make_skip_refusal(pb::BUSY, "this node is checking another skip; try again");
-        reply.set_id(request.id());
-        return ports_.clients.reply(session, reply);
+        return ports_.clients.complete(
+            session, request.id(),
+            make_skip_refusal(pb::BUSY, "this node is checking another skip; try again"));
     }
     const uint64_t timeout_ms = request.deadline_ms() ? request.deadline_ms() : UINT64_MAX;
     const uint64_t poll_ms = std::min(kMaxPollMs, timeout_ms / 2);
@@ -128,10 +125,7 @@ void SkipPoll::start(uint64_t session, pb::Request&& request) {
 
 void SkipPoll::request_progress() {
     const Index index(poll_->request.skip().index());
-    pb::Forwarded question;
-    question.set_group(options_.group);
-    question.set_key(poll_count_);
-    question.set_incarnation(options_.incarnation.value);
+    pb::Forwarded question = make_forwarded(options_.group, poll_count_, options_.incarnation);
     question.set_write_progress_at(index.value);
     for (auto& [node, progress] : poll_->replicas) {
         if (node == options_.node) {
@@ -144,10 +138,8 @@ void SkipPoll::request_progress() {
 
 void SkipPoll::handle_forwarded(NodeId from, const pb::Forwarded& forwarded) {
     if (const Index index{forwarded.write_progress_at()}) {
-        pb::Forwarded response;
-        response.set_group(options_.group);
-        response.set_key(forwarded.key());
-        response.set_incarnation(forwarded.incarnation());
+        pb::Forwarded response =
+            make_forwarded(options_.group, forwarded.key(), Incarnation(forwarded.incarnation()));
         *response.mutable_write_progress() = options_.report_progress(index);
         ports_.peers.forward(from, response.SerializeAsString());
     } else if (poll_ && forwarded.key() == poll_count_ &&
@@ -169,10 +161,9 @@ void SkipPoll::tick() {
     });
     if (is_incomplete && ports_.clock.raw_us() < poll_->deadline_us) return request_progress();
     Poll poll = *std::exchange(poll_, std::nullopt);
-    pb::Reply reply = check_skip_request(poll.request.skip(), poll.replicas);
+    const pb::Reply reply = check_skip_request(poll.request.skip(), poll.replicas);
     if (reply.code() == pb::DONE) return options_.submit(poll.session, std::move(poll.request));
-    reply.set_id(poll.request.id());
-    ports_.clients.reply(poll.session, reply);
+    ports_.clients.complete(poll.session, poll.request.id(), reply);
 }
 
 }  // namespace assent::attached

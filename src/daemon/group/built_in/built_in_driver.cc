@@ -20,15 +20,6 @@ constexpr uint64_t kBatchBytes = 128 << 10;
 // request_apply() disables batching for at most this many entries beyond the last decided entry.
 constexpr uint64_t kMaxAwaitDistance = 1'000;
 
-// Returns an empty entry that stands for a cancelled write and only advances the applied index.
-EntryPtr make_placeholder(const Entry& entry) {
-    auto placeholder = std::make_shared<Entry>();
-    placeholder->index = entry.index;
-    placeholder->epoch = entry.epoch;
-    placeholder->kind = EntryKind::cancel;
-    return placeholder;
-}
-
 }  // namespace
 
 BuiltInSession::BuiltInSession(ApplicationThread& thread, BuiltInSnapshots::SendFn send_to_driver)

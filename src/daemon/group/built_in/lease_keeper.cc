@@ -4,6 +4,7 @@
 
 #include "common/base/log.h"
 #include "common/status/causes.h"
+#include "daemon/group/messages.h"
 #include "daemon/group/restore/messages.h"
 
 namespace assent {
@@ -229,14 +230,11 @@ void LeaseKeeper::notify_waiters(Index from, Index upto) {
 
 void LeaseKeeper::reply(const Waiter& waiter, pb::Code code, uint64_t fencing_number,
                         const char* reason) {
-    pb::Reply reply;
-    reply.set_id(waiter.request);
-    reply.set_code(code);
+    pb::Reply reply = make_reply(code, reason);
     if (code == pb::TIMED_OUT) reply.set_cause(ASSENT_CAUSE_LOCK_HELD);
     if (code == pb::BUSY) reply.set_cause(ASSENT_CAUSE_OVERLOADED);
     reply.set_index(fencing_number);
-    reply.set_reason(reason);
-    ports_.clients.reply(waiter.session, reply);
+    ports_.clients.complete(waiter.session, waiter.request, std::move(reply));
 }
 
 void LeaseKeeper::on_session_closed(uint64_t session) {

@@ -5,6 +5,7 @@
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/driver/comparison_schedule.h"
 #include "daemon/group/driver/digests.h"
+#include "daemon/group/messages.h"
 #include "daemon/group/status/status.h"
 
 namespace assent {
@@ -34,8 +35,7 @@ class Comparisons {
     void start_if_due(const std::vector<NodeId>& nodes, Index last, int64_t now_us) {
         if (nodes.empty() || driver_.is_computing_digest() || !schedule_.is_due(now_us, last))
             return;
-        pb::Forwarded forwarded;
-        forwarded.set_group(group_);
+        pb::Forwarded forwarded = make_forwarded(group_);
         forwarded.set_compare_at(last.value);
         forwarded.set_comparison_id(uint64_t(now_us));
         for (NodeId node : nodes) ports_.peers.forward(node, forwarded.SerializeAsString());

@@ -7,6 +7,7 @@
 #include "consensus/core/digest.h"
 #include "consensus/core/quorum.h"
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -34,8 +35,7 @@ Result<void> Digests::add_local(Index index, uint64_t value, uint32_t version, b
     const Digest digest{value, history_digest, version,
                         comparison == comparison_ids_.end() ? 0 : comparison->second, is_common};
     store(self_, index, digest);
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
+    pb::Forwarded forwarded = make_forwarded(group_);
     append_digest(forwarded, index, digest);
     for (NodeId node : connected_nodes_) peers_.forward(node, forwarded.SerializeAsString());
     return check_divergence(index);
@@ -60,8 +60,7 @@ void Digests::on_connections(const std::vector<NodeId>& connected) {
     const std::vector<NodeId> before = std::exchange(connected_nodes_, connected);
     const auto own = digests_by_node_.find(self_);
     if (own == digests_by_node_.end()) return;
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
+    pb::Forwarded forwarded = make_forwarded(group_);
     for (const auto& [index, digest] : own->second) append_digest(forwarded, index, digest);
     for (NodeId node : connected) {
         if (std::ranges::contains(before, node)) continue;
@@ -81,8 +80,7 @@ void Digests::store(NodeId node, Index index, const Digest& digest) {
 }
 
 void Digests::announce_store_replaced() {
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
+    pb::Forwarded forwarded = make_forwarded(group_);
     forwarded.set_store_replaced(true);
     for (NodeId node : connected_nodes_) peers_.forward(node, forwarded.SerializeAsString());
 }

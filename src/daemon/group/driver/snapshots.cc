@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "daemon/group/messages.h"
+
 namespace assent {
 
 // ---- Starting a transfer
@@ -51,14 +53,11 @@ void Snapshots::begin_load(ports::Ledger& ledger, Index durable) {
 }
 
 void Snapshots::refuse(const Client& client, pb::Code code, const std::string& reason) {
-    pb::Reply reply;
-    reply.set_id(client.request);
-    reply.set_code(code);
-    reply.set_reason(reason);
-    this->reply(client, reply);
+    reply(client, make_reply(code, reason));
 }
 
-void Snapshots::reply(const Client& client, const pb::Reply& reply) {
+void Snapshots::reply(const Client& client, pb::Reply reply) {
+    reply.set_id(client.request);
     if (client.peer) return client.peer->reply(reply);
     clients_.reply(client.session, reply);
 }
@@ -78,14 +77,11 @@ bool Snapshots::ensure_idle(const Client& client) {
 void Snapshots::reply(pb::Code code, const std::string& reason, Index index,
                       const pb::HistoryPoint* point) {
     if (!client_) return;
-    pb::Reply reply;
-    reply.set_id(client_->request);
-    reply.set_code(code);
-    reply.set_reason(reason);
+    pb::Reply reply = make_reply(code, reason);
     reply.set_index(index.value);
     if (point) *reply.mutable_point() = *point;
     if (phase_ == Phase::saving && code == pb::DONE) reply.set_bytes(transferred_bytes_);
-    this->reply(*std::exchange(client_, std::nullopt), reply);
+    this->reply(*std::exchange(client_, std::nullopt), std::move(reply));
 }
 
 void Snapshots::send_ack_to_client(uint64_t bytes) {

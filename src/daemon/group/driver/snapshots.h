@@ -127,7 +127,7 @@ class Snapshots {
     bool is_current_client(const SnapshotPeer& peer) const {
         return client_ && client_->peer == &peer;
     }
-    void reply(const Client& client, const pb::Reply& reply);
+    void reply(const Client& client, pb::Reply reply);
     void send(const pb::ServerFrame& frame);
     void handle_client_input(const pb::ClientFrame& frame);
     void handle_client_input(const pb::SnapshotChunk& chunk);

@@ -5,6 +5,7 @@
 
 #include "consensus/core/text.h"
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -42,18 +43,17 @@ std::string describe_missing(const std::vector<pb::Receipt>& receipts) {
 void AckWaits::start(uint64_t session, const pb::Request& request) {
     const pb::AckRequest& terms = request.acks();
     pb::Reply refusal;
-    refusal.set_id(request.id());
     if (!terms.index() || !pb::AckRequest::Scope_IsValid(terms.scope()) ||
         terms.nodes().empty() == (terms.scope() == pb::AckRequest::NODES) ||
         terms.nodes_size() > kMaxAwaitedNodes) {
-        refusal.set_code(pb::BAD_REQUEST);
-        refusal.set_reason("a wait needs the index of a write, and a valid scope or list of nodes");
+        refusal =
+            make_reply(pb::BAD_REQUEST,
+                       "a wait needs the index of a write, and a valid scope or list of nodes");
     } else if (waits_.size() >= kMaxAckWaits) {
-        refusal.set_code(pb::BUSY);
-        refusal.set_cause(ASSENT_CAUSE_OVERLOADED);
-        refusal.set_reason("too many clients of this node are waiting for acknowledgements");
+        refusal = make_refusal(pb::BUSY, ASSENT_CAUSE_OVERLOADED,
+                               "too many clients of this node are waiting for acknowledgements");
     }
-    if (refusal.code() != pb::DONE) return ports_.clients.reply(session, refusal);
+    if (refusal.code() != pb::DONE) return ports_.clients.complete(session, request.id(), refusal);
 
     const int64_t timeout_us = request.deadline_ms()
                                    ? int64_t(std::min(request.deadline_ms(), kMaxAckWaitMs)) * 1000
@@ -193,7 +193,7 @@ AckWaits::Progress AckWaits::assess(Wait& wait) const {
     return progress;
 }
 
-pb::Reply AckWaits::make_reply(const Wait& wait, Progress progress) const {
+pb::Reply AckWaits::describe_progress(const Wait& wait, Progress progress) const {
     pb::Reply reply;
     reply.set_id(wait.request);
     if (!progress.is_complete) {
@@ -228,7 +228,7 @@ void AckWaits::tick() {
             receipt.clear_result();
         }
         pb::ServerFrame frame;
-        *frame.mutable_wait_notice() = make_reply(wait, std::move(progress));
+        *frame.mutable_wait_notice() = describe_progress(wait, std::move(progress));
         ports_.clients.send(wait.session, wait.request, frame);
     }
 }
@@ -250,7 +250,7 @@ void AckWaits::flush() {
         const bool is_hopeless = progress.receipts.empty();
         if (!progress.is_complete && !is_hopeless && now_us < wait.deadline_us) continue;
         const uint64_t session = wait.session;
-        const pb::Reply reply = make_reply(wait, std::move(progress));
+        const pb::Reply reply = describe_progress(wait, std::move(progress));
         remove(key);
         ports_.clients.reply(session, reply);
     }

@@ -69,7 +69,7 @@ class AckWaits {
     Progress assess(Wait& wait) const;
     bool assess_node(const Wait& wait, NodeId node, std::vector<pb::Receipt>& receipts) const;
     bool is_majority(const std::set<NodeId>& nodes) const;
-    pb::Reply make_reply(const Wait& wait, Progress progress) const;
+    pb::Reply describe_progress(const Wait& wait, Progress progress) const;
     void remove(uint64_t key);
 
     const Options options_;

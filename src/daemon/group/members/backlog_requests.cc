@@ -1,6 +1,7 @@
 #include "daemon/group/members/backlog_requests.h"
 
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -9,13 +10,11 @@ void BacklogRequests::start(uint64_t session, const pb::Request& request) {
     const pb::BacklogRequest& backlog = request.backlog();
     if (pending_ || !wire::is_valid_backlog(backlog.read(), cache_.last().value) ||
         !wire::is_valid_backlog(backlog.load(), cache_.last().value)) {
-        pb::Reply reply;
-        reply.set_id(request.id());
-        reply.set_code(pending_ ? pb::BUSY : pb::BAD_REQUEST);
-        reply.set_reason(pending_
-                             ? "another command is using the subscribers' backlog. Try again"
-                             : "the backlog does not match this node's ledger. Repeat the command");
-        return ports_.clients.reply(session, reply);
+        const char* const reason =
+            pending_ ? "another command is using the subscribers' backlog. Try again"
+                     : "the backlog does not match this node's ledger. Repeat the command";
+        return ports_.clients.complete(session, request.id(),
+                                       make_reply(pending_ ? pb::BUSY : pb::BAD_REQUEST, reason));
     }
     pending_ = {session, request, roster_.index(), ports_.clock.raw_us() + kMaxWaitUs};
     if (backlog.has_read()) {

@@ -1,6 +1,7 @@
 #include "daemon/group/members/listeners.h"
 
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -8,20 +9,11 @@ namespace {
 
 constexpr size_t kMaxListeners = 64;
 
-pb::Reply refuse_listener(pb::Code code, const char* reason) {
-    pb::Reply reply;
-    reply.set_code(code);
-    reply.set_reason(reason);
-    return reply;
-}
-
 }  // namespace
 
 void Listeners::start(uint64_t session, const pb::Request& request) {
-    if (std::optional<pb::Reply> refusal = try_start(session, request)) {
-        refusal->set_id(request.id());
-        ports_.clients.reply(session, *refusal);
-    }
+    if (std::optional<pb::Reply> refusal = try_start(session, request))
+        ports_.clients.complete(session, request.id(), *refusal);
 }
 
 std::optional<pb::Reply> Listeners::try_start(uint64_t session, const pb::Request& request) {
@@ -30,21 +22,21 @@ std::optional<pb::Reply> Listeners::try_start(uint64_t session, const pb::Reques
     if (join.has_after()) {
         const HistoryMatch match = match_history(core_, cache_.last(), join.after());
         if (match == HistoryMatch::undetermined)
-            return refuse_listener(pb::BUSY, "this node is still catching up");
+            return make_reply(pb::BUSY, "this node is still catching up");
         if (match == HistoryMatch::different)
-            return refuse_listener(pb::CANCELLED,
-                                   "cannot continue, because the group has lost entries that this "
-                                   "process had received. Subscribe again");
+            return make_reply(pb::CANCELLED,
+                              "cannot continue, because the group has lost entries that this "
+                              "process had received. Subscribe again");
         after = Index(join.after().index());
     } else if (const std::string& name = join.member().position_name(); !name.empty()) {
         after = members_.find_position(name);
         if (!after)
-            return refuse_listener(pb::NO_SUCH_KEY,
-                                   "the group keeps no position under that name for this node. Run "
-                                   "'assentctl member list'");
+            return make_reply(pb::NO_SUCH_KEY,
+                              "the group keeps no position under that name for this node. Run "
+                              "'assentctl member list'");
     }
     if (streams_.size() >= kMaxListeners)
-        return refuse_listener(pb::BUSY, "this node has too many listeners. Stop some of them");
+        return make_reply(pb::BUSY, "this node has too many listeners. Stop some of them");
     // The listener's join never comes, so no change counts as its departure.
     pb::GroupMember member;
     member.set_join_index(UINT64_MAX);
@@ -66,9 +58,7 @@ void Listeners::handle_update(uint64_t session, const pb::MemberUpdate& update) 
     found->second.acknowledge(Index(update.acknowledged()), {});
     if (update.wants_to_leave()) {
         streams_.erase(found);
-        pb::Reply reply;
-        reply.set_id(update.id());
-        ports_.clients.reply(session, reply);
+        ports_.clients.complete(session, update.id(), {});
     } else if (update.is_keepalive()) {
         sender_.answer_keepalive(key, options_.explain_outage());
     }

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -22,24 +23,16 @@ constexpr int64_t kRingResumptionUs = 60'000'000;
 // subscriber that returned sooner could see the others return twice.
 constexpr int64_t kLossReportDelayUs = 500'000;
 
-pb::Reply make_member_reply(pb::Code code, assent_cause_t cause, const std::string& reason) {
-    pb::Reply reply;
-    reply.set_code(code);
-    reply.set_cause(cause);
-    reply.set_reason(reason);
-    return reply;
-}
-
 pb::Reply make_end_reply(const std::string& cause) {
-    return make_member_reply(pb::CANCELLED, ASSENT_CAUSE_MEMBERSHIP_ENDED,
-                             "the membership has ended, because " + cause + ". Join again");
+    return make_refusal(pb::CANCELLED, ASSENT_CAUSE_MEMBERSHIP_ENDED,
+                        "the membership has ended, because " + cause + ". Join again");
 }
 
 pb::Reply refuse_used_name(const pb::GroupMember& user) {
-    return make_member_reply(pb::COMPARE_FAILED, ASSENT_CAUSE_NAME_IN_USE,
-                             fmt::format("process {} on this node is already a member under the "
-                                         "name '{}'. Stop that process first",
-                                         user.pid(), user.name()));
+    return make_refusal(pb::COMPARE_FAILED, ASSENT_CAUSE_NAME_IN_USE,
+                        fmt::format("process {} on this node is already a member under the "
+                                    "name '{}'. Stop that process first",
+                                    user.pid(), user.name()));
 }
 
 bool is_same_handle(const pb::GroupMember& a, const pb::GroupMember& b) {
@@ -78,12 +71,9 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
         const Result<void> shared =
             ports_.clients.share_member_lock(session, options_.name,
                                              wire::to_lock_number(member.id()));
-        if (!shared) refusal = make_member_reply(pb::BUSY, ASSENT_CAUSE_OVERLOADED, shared.error());
+        if (!shared) refusal = make_refusal(pb::BUSY, ASSENT_CAUSE_OVERLOADED, shared.error());
     }
-    if (refusal) {
-        refusal->set_id(request.id());
-        return ports_.clients.reply(session, *refusal);
-    }
+    if (refusal) return ports_.clients.complete(session, request.id(), *refusal);
     const auto previous = std::ranges::find_if(members_, [&](const auto& item) {
         return item.second.member.id() == member.id() || is_same_handle(item.second.member, member);
     });
@@ -102,7 +92,7 @@ void LocalMembers::join(uint64_t session, const pb::Request& request) {
 
 std::optional<pb::Reply> LocalMembers::check_join(const pb::GroupMember& member) const {
     if (const auto valid = wire::validate_member(member); !valid)
-        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, valid.error());
+        return make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, valid.error());
     size_t subscribers = 0;
     for (const auto& [key, local] : members_) {
         subscribers += local.member.is_subscriber();
@@ -123,17 +113,17 @@ std::optional<pb::Reply> LocalMembers::check_join(const pb::GroupMember& member)
     if ((member.is_subscriber() && subscribers >= kMaxLocalSubscribers) ||
         members_.size() >= size_t(wire::kMaxMembers) ||
         (is_new && table.members_size() >= wire::kMaxMembers)) {
-        return make_member_reply(pb::BUSY, ASSENT_CAUSE_OVERLOADED,
-                                 fmt::format("the group has reached its limit of {} members, or of "
-                                             "{} subscribers on one node. Stop some of them",
-                                             wire::kMaxMembers, kMaxLocalSubscribers));
+        return make_refusal(pb::BUSY, ASSENT_CAUSE_OVERLOADED,
+                            fmt::format("the group has reached its limit of {} members, or of "
+                                        "{} subscribers on one node. Stop some of them",
+                                        wire::kMaxMembers, kMaxLocalSubscribers));
     }
     if (member.keeps_position() && table.positions_size() >= wire::kMaxSubscriberPositions &&
         !wire::find_position(table, member.node(), member.name())) {
-        return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_OVERLOADED,
-                                 fmt::format("the group already keeps {} positions. Discard unused "
-                                             "ones with 'assentctl member forget'",
-                                             wire::kMaxSubscriberPositions));
+        return make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_OVERLOADED,
+                            fmt::format("the group already keeps {} positions. Discard unused "
+                                        "ones with 'assentctl member forget'",
+                                        wire::kMaxSubscriberPositions));
     }
     return std::nullopt;
 }
@@ -191,8 +181,7 @@ void LocalMembers::remove(const Key& key, pb::GroupMember::Reason reason) {
 
 void LocalMembers::end_request(const Key& key, pb::Reply reply, pb::GroupMember::Reason reason) {
     remove(key, reason);
-    reply.set_id(key.second);
-    ports_.clients.reply(key.first, reply);
+    ports_.clients.complete(key.first, key.second, std::move(reply));
 }
 
 // ---- Following the roster
@@ -215,7 +204,7 @@ std::optional<pb::Reply> LocalMembers::review(const Key& key, Local& local) {
         if (const Result<void> spelling = check_spelling(roster_.table(), local.member);
             !spelling) {
             if (!catch_up_for(local)) return std::nullopt;
-            return make_member_reply(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, spelling.error());
+            return make_refusal(pb::BAD_REQUEST, ASSENT_CAUSE_BAD_REQUEST, spelling.error());
         }
         if (!row && local.member.is_returning()) report_cut_without_subscription(key, local);
         if (row && row->timeout_ms() == local.member.timeout_ms()) finish_join(key, local, *row);

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "consensus/core/text.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -57,12 +58,9 @@ bool MemberService::refuse_unknown_node(uint64_t session, const pb::Request& wri
         if (config.voters.empty() || std::ranges::contains(core_.online_nodes(), NodeId(node)) ||
             std::ranges::count(config.voters, NodeId(node), &Voter::node))
             continue;
-        pb::Reply reply;
-        reply.set_id(write.id());
-        reply.set_code(pb::BAD_REQUEST);
-        reply.set_reason(
-            fmt::format("cannot wait for {:node}, because the group lacks it", NodeId(node)));
-        ports_.clients.reply(session, reply);
+        const std::string reason =
+            fmt::format("cannot wait for {:node}, because the group lacks it", NodeId(node));
+        ports_.clients.complete(session, write.id(), make_reply(pb::BAD_REQUEST, reason));
         return true;
     }
     return false;
@@ -98,7 +96,7 @@ void MemberService::handle_report(NodeId from, pb::MemberReport report) {
                upto && from != node_) {
         pb::MemberReport response;
         response.set_released_upto(upto.value);
-        pb::Forwarded forwarded = make_envelope();
+        pb::Forwarded forwarded = make_forwarded(group_);
         response.SerializeToString(forwarded.mutable_member_report());
         ports_.peers.forward_urgent(from, forwarded.SerializeAsString());
     }
@@ -128,7 +126,7 @@ void MemberService::handle_view(const event::View& view) {
     if (!ring_.has_lost_members_of(last_master_)) return;
     pb::MemberReport report;
     *report.mutable_ring() = *ring_.describe_ring();
-    pb::Forwarded forwarded = make_envelope();
+    pb::Forwarded forwarded = make_forwarded(group_);
     report.SerializeToString(forwarded.mutable_member_report());
     ports_.peers.forward_urgent(last_master_, forwarded.SerializeAsString());
 }
@@ -202,17 +200,11 @@ std::vector<pb::GroupMember> MemberService::list_cpg_members(const std::string& 
 
 // ---- Messages to other nodes
 
-pb::Forwarded MemberService::make_envelope() const {
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
-    return forwarded;
-}
-
 // The report overtakes queued writes, so that a busy link does not make members time out.
 void MemberService::send_report(pb::MemberReport report) {
     if (core_.is_master()) return handle_report(node_, std::move(report));
     if (!core_.master() || core_.master() == node_) return;
-    pb::Forwarded forwarded = make_envelope();
+    pb::Forwarded forwarded = make_forwarded(group_);
     report.SerializeToString(forwarded.mutable_member_report());
     if (report.has_backlog())
         return void(ports_.peers.forward(core_.master(), forwarded.SerializeAsString()));
@@ -221,14 +213,14 @@ void MemberService::send_report(pb::MemberReport report) {
 
 void MemberService::send_query(NodeId to, const pb::ReceiptQuery& query) {
     if (to == node_) return receipts_.handle_query(node_, query);
-    pb::Forwarded forwarded = make_envelope();
+    pb::Forwarded forwarded = make_forwarded(group_);
     query.SerializeToString(forwarded.mutable_receipt_query());
     ports_.peers.forward(to, forwarded.SerializeAsString());
 }
 
 void MemberService::send_receipts(NodeId to, const pb::ReceiptReport& report) {
     if (to == node_) return waits_.handle_report(node_, report);
-    pb::Forwarded forwarded = make_envelope();
+    pb::Forwarded forwarded = make_forwarded(group_);
     report.SerializeToString(forwarded.mutable_receipt_report());
     ports_.peers.forward(to, forwarded.SerializeAsString());
 }

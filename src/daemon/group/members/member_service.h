@@ -69,7 +69,6 @@ class MemberService {
     void send_report(pb::MemberReport report);
     void send_query(NodeId to, const pb::ReceiptQuery& query);
     void send_receipts(NodeId to, const pb::ReceiptReport& report);
-    pb::Forwarded make_envelope() const;
 
     const std::string group_;
     const NodeId node_;

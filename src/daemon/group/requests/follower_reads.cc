@@ -3,6 +3,7 @@
 // promptly, each read is routed individually, which also determines its error.
 #include <algorithm>
 
+#include "daemon/group/messages.h"
 #include "daemon/group/requests/requests.h"
 
 namespace assent {
@@ -44,10 +45,8 @@ void Requests::flush() {
     request.mutable_read()->set_level(pb::LEVEL_BARRIER);
     request.set_deadline_ms(uint64_t(*read_index_timeout_us_ / 1000 + 1));
     read_index_timeout_us_.reset();
-    pb::Forwarded forwarded;
-    forwarded.set_group(options_.group);
-    forwarded.set_key(kReadIndexFlag | last_key_);
-    forwarded.set_incarnation(options_.incarnation.value);
+    pb::Forwarded forwarded =
+        make_forwarded(options_.group, kReadIndexFlag | last_key_, options_.incarnation);
     request.SerializeToString(forwarded.mutable_request());
     const NodeId master = core_.master();
     const bool is_sent = master && master != options_.self &&

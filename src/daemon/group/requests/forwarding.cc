@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "consensus/core/text.h"
+#include "daemon/group/messages.h"
 #include "daemon/group/requests/messages.h"
 #include "daemon/group/requests/requests.h"
 
@@ -88,10 +89,7 @@ bool Requests::forward_to_peer(PendingRequest& pending, NodeId node, bool relay)
     pb::Request& request = pending.result_node ? result_request : pending.request;
     uint64_t deadline_ms = request.deadline_ms();
     request.set_deadline_ms(static_cast<uint64_t>(std::max<int64_t>(remaining_us / 1000, 1)));
-    pb::Forwarded forwarded;
-    forwarded.set_group(options_.group);
-    forwarded.set_key(pending.key);
-    forwarded.set_incarnation(options_.incarnation.value);
+    pb::Forwarded forwarded = make_forwarded(options_.group, pending.key, options_.incarnation);
     forwarded.set_relay(relay);
     if (pending.request.has_read()) forwarded.set_user_key(user_key_of(pending.origin));
     request.SerializeToString(forwarded.mutable_request());
@@ -229,11 +227,7 @@ bool Requests::is_overdue(const PendingRequest& pending, NodeId master, int64_t 
 
 // Returns a message for the forwarding node with the fields that identify the request on that node.
 pb::Forwarded Requests::make_reply_envelope(const Origin& peer) const {
-    pb::Forwarded forwarded;
-    forwarded.set_group(options_.group);
-    forwarded.set_key(peer.request);
-    forwarded.set_incarnation(peer.incarnation.value);
-    return forwarded;
+    return make_forwarded(options_.group, peer.request, peer.incarnation);
 }
 
 void Requests::reply_to_peer(const Origin& to, const pb::Reply& reply) {

@@ -4,7 +4,7 @@
 #include "consensus/core/quorum.h"
 #include "consensus/core/text.h"
 #include "consensus/wire/entry_codec.h"
-#include "proto/peer.pb.h"
+#include "daemon/group/messages.h"
 
 namespace assent::restore {
 
@@ -163,8 +163,7 @@ void Cohort::handle_applied() {
 // ---- Messages
 
 void Cohort::send(NodeId to, const pb::RestoreMessage& message) const {
-    pb::Forwarded forwarded;
-    forwarded.set_group(options_.group);
+    pb::Forwarded forwarded = make_forwarded(options_.group);
     forwarded.set_restore(message.SerializeAsString());
     ports_.peers.forward(to, forwarded.SerializeAsString());
 }

@@ -2,6 +2,7 @@
 
 #include "common/codec/member_table.h"
 #include "consensus/core/text.h"
+#include "daemon/group/messages.h"
 
 namespace assent::restore {
 
@@ -13,13 +14,6 @@ constexpr int64_t kReportTimeoutUs = 20'000'000;
 constexpr int64_t kArbiterTimeoutUs = 3'000'000;
 // An attempt whose client has been silent for this time gives way to another one.
 constexpr int64_t kClientTimeoutUs = 2'000'000;
-
-pb::Reply make_reply(pb::Code code, const std::string& reason = "") {
-    pb::Reply reply;
-    reply.set_code(code);
-    reply.set_reason(reason);
-    return reply;
-}
 
 pb::Reply make_risk_reply(const Assessment& assessment, bool is_refused) {
     pb::Reply reply = is_refused ? make_reply(pb::NEEDS_FORCE, "the restore would not be safe")

@@ -7,6 +7,7 @@
 #include "consensus/core/digest.h"
 #include "consensus/core/text.h"
 #include "daemon/group/history.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -141,10 +142,8 @@ void PeerSnapshots::remove_receiver(std::map<NodeId, Receiver>::iterator receive
 }
 
 void PeerSnapshots::send_to_receiver(const Receiver& receiver, const pb::ServerFrame& frame) {
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
-    forwarded.set_key(receiver.key);
-    forwarded.set_incarnation(receiver.incarnation);
+    pb::Forwarded forwarded =
+        make_forwarded(group_, receiver.key, Incarnation(receiver.incarnation));
     forwarded.set_transfer_id(receiver.transfer_id);
     forwarded.set_digest(receiver.digest);
     forwarded.set_epoch_digest(receiver.epoch_digest);
@@ -273,10 +272,7 @@ void PeerSnapshots::send_ack() {
 }
 
 void PeerSnapshots::send_to_sender(const pb::ClientFrame& frame) {
-    pb::Forwarded forwarded;
-    forwarded.set_group(group_);
-    forwarded.set_key(incoming_->key);
-    forwarded.set_incarnation(incarnation_.value);
+    pb::Forwarded forwarded = make_forwarded(group_, incoming_->key, incarnation_);
     forwarded.set_snapshot_window(incoming_->window.bytes());
     forwarded.set_snapshot_received(incoming_->received.bytes);
     frame.SerializeToString(forwarded.mutable_to_server());

@@ -6,6 +6,7 @@
 #include "common/codec/member_table.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/text.h"
+#include "daemon/group/messages.h"
 
 namespace assent {
 
@@ -286,12 +287,8 @@ void Watches::stop(uint64_t session, const pb::WatchStop& stop) {
 }
 
 void Watches::end_watch(const Key& key, pb::Code code, const std::string& reason) {
-    if (!watches_.erase(key)) return;
-    pb::Reply reply;
-    reply.set_id(key.second);
-    reply.set_code(code);
-    reply.set_reason(reason);
-    ports_.clients.reply(key.first, reply);
+    if (watches_.erase(key))
+        ports_.clients.complete(key.first, key.second, make_reply(code, reason));
 }
 
 void Watches::on_session_closed(uint64_t session) {
