@@ -29,11 +29,8 @@ std::string arbiter_key_line(const std::string& key) {
 }
 
 ArbiterConnections::ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name,
-                                       MakeReportFn make_report, MakeSummaryFn make_summary,
-                                       GetClusterFn get_cluster, DeliverEventFn deliver_event)
-    : loop_(loop), self_(self), cluster_name_(std::move(cluster_name)),
-      make_report_(std::move(make_report)), make_summary_(std::move(make_summary)),
-      get_cluster_(std::move(get_cluster)), deliver_event_(std::move(deliver_event)) {
+                                       Hooks hooks)
+    : loop_(loop), self_(self), cluster_name_(std::move(cluster_name)), hooks_(std::move(hooks)) {
     send_reports_periodically();
 }
 
@@ -74,7 +71,7 @@ void ArbiterConnections::set_group_addresses(const std::string& group,
         for (const std::string& address : addresses_by_group_[group]) {
             const auto arbiter = arbiters_.find(address);
             if (arbiter != arbiters_.end() && arbiter->second.id)
-                deliver_event_(group, describe_connection(group, address));
+                hooks_.deliver_event(group, describe_connection(group, address));
         }
     }));
 }
@@ -139,7 +136,7 @@ void ArbiterConnections::set_placement_problems(
 }
 
 bool ArbiterConnections::has_retired(const Arbiter& arbiter, const std::string& group) const {
-    return std::ranges::contains(arbiter.retired, get_cluster_(group));
+    return std::ranges::contains(arbiter.retired, hooks_.get_cluster(group));
 }
 
 event::ArbiterConnection ArbiterConnections::describe_connection(const std::string& group,
@@ -154,7 +151,8 @@ event::ArbiterConnection ArbiterConnections::describe_connection(const std::stri
 
 void ArbiterConnections::announce_to_groups(const std::string& address) {
     for (const auto& [group, addresses] : addresses_by_group_) {
-        if (addresses.count(address)) deliver_event_(group, describe_connection(group, address));
+        if (addresses.count(address))
+            hooks_.deliver_event(group, describe_connection(group, address));
     }
 }
 
@@ -185,7 +183,7 @@ void ArbiterConnections::announce_loss_if_changed() {
     const uint32_t percent = loss_meter_.current_percent(raw_now_us());
     for (const auto& [group, addresses] : addresses_by_group_) {
         if (std::exchange(announced_loss_percent_[group], percent) != percent)
-            deliver_event_(group, event::PacketLoss{percent});
+            hooks_.deliver_event(group, event::PacketLoss{percent});
     }
 }
 
@@ -197,7 +195,7 @@ void ArbiterConnections::send_report_if_due(const std::string& address) {
     if (!arbiter.id) return;
     wire::ArbiterRequestFrame frame;
     frame.id = kReportRequestId;
-    frame.report = make_report_();
+    frame.report = hooks_.make_report();
     frame.loss_percent = loss_meter_.percent();
     const int64_t now_us = raw_now_us();
     const bool has_changed =
@@ -206,7 +204,7 @@ void ArbiterConnections::send_report_if_due(const std::string& address) {
         loss_meter_.needs_exchange(address) && !arbiter.connection->has_pending_requests();
     if (!has_changed && !is_measuring && now_us - arbiter.report_sent_us < kNodeReportIntervalUs)
         return;
-    if (wire::NodeSummary summary = make_summary_(); summary != arbiter.summary)
+    if (wire::NodeSummary summary = hooks_.make_summary(); summary != arbiter.summary)
         frame.summary = std::move(summary);
     if (!arbiter.connection->send_request(frame)) return;
     if (frame.summary) arbiter.summary = std::move(frame.summary);
@@ -283,9 +281,9 @@ void ArbiterConnections::on_response(const std::string& address,
                        response.refused);
         return;
     }
-    deliver_event_(request.group,
-                   event::ArbiterResponse{address, request.group_request_id, response.granted,
-                                          response.record, response.is_waiting});
+    hooks_.deliver_event(request.group,
+                         event::ArbiterResponse{address, request.group_request_id, response.granted,
+                                                response.record, response.is_waiting});
 }
 
 }  // namespace assent

@@ -28,17 +28,18 @@ std::string arbiter_key_line(const std::string& key);
 
 class ArbiterConnections {
   public:
-    // Delivers an event to the named group.
-    using DeliverEventFn = std::function<void(const std::string& group, Event)>;
-    // Returns the current state of all open groups (rule R21).
-    using MakeReportFn = std::function<NodeReport()>;
-    // Returns what the arbiters show as the state of the site.
-    using MakeSummaryFn = std::function<wire::NodeSummary()>;
-    // Returns the cluster ID of the named group, or an empty ID if the group is closed.
-    using GetClusterFn = std::function<ClusterId(const std::string& group)>;
-    ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, MakeReportFn make_report,
-                       MakeSummaryFn make_summary, GetClusterFn get_cluster,
-                       DeliverEventFn deliver_event);
+    struct Hooks {
+        // Returns the current state of all open groups (rule R21).
+        std::function<NodeReport()> make_report;
+        // Returns what the arbiters show as the state of the site.
+        std::function<wire::NodeSummary()> make_summary;
+        // Returns the cluster ID of the named group, or an empty ID if the group is closed.
+        std::function<ClusterId(const std::string& group)> get_cluster;
+        // Delivers an event to the named group.
+        std::function<void(const std::string& group, Event)> deliver_event;
+    };
+
+    ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, Hooks hooks);
     ~ArbiterConnections();
     ArbiterConnections(const ArbiterConnections&) = delete;
     ArbiterConnections& operator=(const ArbiterConnections&) = delete;
@@ -129,10 +130,7 @@ class ArbiterConnections {
     const NodeId self_;
     const uint64_t process_id_ = net::new_process_id();
     const std::string cluster_name_;
-    const MakeReportFn make_report_;
-    const MakeSummaryFn make_summary_;
-    const GetClusterFn get_cluster_;
-    const DeliverEventFn deliver_event_;
+    const Hooks hooks_;
     Loop::TimerId report_timer_ = 0;
     std::string key_;
     std::map<std::string, Port> ports_;

@@ -18,7 +18,6 @@
 #include "daemon/assentd/arbiter_connections.h"
 #include "daemon/assentd/memfd_progress_page.h"
 #include "daemon/assentd/processes.h"
-#include "daemon/assentd/sessions.h"
 #include "daemon/group/messages.h"
 
 namespace assent {
@@ -206,15 +205,10 @@ pb::Reply ClientService::refuse_permission(const net::SessionInfo& session, Perm
 
 net::ClientServer::Handlers ClientService::make_handlers() {
     net::ClientServer::Handlers handlers;
-    handlers.on_hello = [this](const auto& session, const auto& hello, auto& reply) {
-        on_hello(session, hello, reply);
-    };
-    handlers.on_request = [this](const auto& session, pb::Request&& message) {
-        on_request(session, std::move(message));
-    };
-    handlers.on_closed = [this](net::SessionId session) { on_closed(session); };
-    handlers.on_attach = [this](const auto& session, const pb::Attach& attach,
-                                pb::AttachReply& reply) { on_attach(session, attach, reply); };
+    handlers.on_hello = std::bind_front(&ClientService::on_hello, this);
+    handlers.on_request = std::bind_front(&ClientService::on_request, this);
+    handlers.on_closed = std::bind_front(&ClientService::on_closed, this);
+    handlers.on_attach = std::bind_front(&ClientService::on_attach, this);
     handlers.on_attached = [this](net::SessionId session) {
         applications_.at(session)->handle_attached(session);
     };
@@ -395,9 +389,7 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
     } else if (request.has_sessions()) {
         if (permissions_.highest_permission_of(session) < Permission::admin)
             return refuse_permission(session, Permission::admin, quorum_group);
-        std::map<net::SessionId, std::string> applications;
-        for (const auto& [id, group] : applications_) applications[id] = (*group)->name();
-        reply.set_json(sessions_json(server_, permissions_, applications, raw_now_us()));
+        reply.set_json(describe_sessions());
     } else if (request.has_arbiter_key()) {
         // The key protects the records of all groups.
         if (permissions_.permission_of(session, kSettingsGroup) < Permission::admin)
@@ -413,6 +405,33 @@ std::optional<pb::Reply> ClientService::answer_host_request(const net::SessionIn
         return std::nullopt;
     }
     return reply;
+}
+
+std::string ClientService::describe_sessions() const {
+    // Only the oldest sessions are listed, because the reply must fit into one frame.
+    constexpr size_t kMaxListedSessions = 2'000;
+    const int64_t now_us = raw_now_us();
+    const auto seconds_since = [now_us](int64_t us) { return uint64_t((now_us - us) / 1'000'000); };
+    status::Sessions out;
+    std::map<std::string, size_t> by_key;
+    for (const net::SessionInfo* session : server_.established_sessions()) {
+        ++by_key[session->identity];
+        if (++out.count > kMaxListedSessions) continue;
+        status::Sessions::Session& row = out.sessions.emplace_back();
+        row.from = session->identity.empty() ? session->peer_description : session->address;
+        row.key = session->identity;
+        row.program = session->program;
+        for (const auto& [group, permission] : permissions_.permissions_by_group(*session))
+            row.permissions[group] = permission_name(permission);
+        if (applications_.contains(session->id))
+            row.application_of = (*applications_.at(session->id))->name();
+        row.age_s = seconds_since(session->accepted_at_us);
+    }
+    for (const auto& [identity, use] : server_.key_uses()) {
+        out.keys.push_back({identity, by_key[identity], {}, use.at_us ? use.address : ""});
+        if (use.at_us) out.keys.back().last_connected_s = seconds_since(use.at_us);
+    }
+    return to_json(out);
 }
 
 pb::Reply ClientService::answer_settings_request(const net::SessionInfo& session,

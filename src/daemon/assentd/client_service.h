@@ -77,6 +77,8 @@ class ClientService : public ports::Clients {
     // Returns the reply to a request that concerns no single group, or nothing for other requests.
     std::optional<pb::Reply> answer_host_request(const net::SessionInfo& session,
                                                  const pb::Request& request);
+    // Returns the JSON output of `assentctl debug sessions`.
+    std::string describe_sessions() const;
     pb::Reply answer_settings_request(const net::SessionInfo& session, bool trusts_local_copy);
     pb::Reply list_cpg_members(const net::SessionInfo& session, const std::string& cpg_name);
     pb::Reply follow_recovery(LocalGroup& group, const std::string& cluster_id);

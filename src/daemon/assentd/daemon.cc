@@ -233,9 +233,10 @@ void Daemon::open_groups() {
         if (LocalGroup* local_group = groups_.find(group))
             (*local_group)->on_event(std::move(event));
     };
-    arbiters_ = std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
-                                                     report_readiness, summarize, get_cluster,
-                                                     deliver_event);
+    arbiters_ =
+        std::make_unique<ArbiterConnections>(loop_, cluster_->local, cluster_->name,
+                                             ArbiterConnections::Hooks{report_readiness, summarize,
+                                                                       get_cluster, deliver_event});
     groups_.open_all(cluster_->local, keeper_.settings());
     watchdog_.send_heartbeat();
 }

@@ -24,7 +24,7 @@ void log_long_error(const std::string& text) {
 GroupSet::GroupSet(Loop& loop, ledger::Env& env, const DaemonOptions& options, Hooks hooks)
     : loop_(loop), env_(env), options_(options), hooks_(std::move(hooks)),
       repairs_(loop, env,
-               {[this](LedgerRepairs::Job job) {
+               {[this](ReaderThread::Job job) {
                     group_thread_.submit(++last_group_job_, std::move(job));
                 },
                 hooks_.list_peers, hooks_.send, std::bind_front(&GroupSet::list_holders, this)}) {}

@@ -9,17 +9,16 @@
 #include "consensus/ledger/ledger.h"
 #include "consensus/repair/damaged_ledger.h"
 #include "consensus/repair/scrubber.h"
+#include "daemon/assentd/reader_thread.h"
 #include "proto/peer.pb.h"
 
 namespace assent {
 
 class LedgerRepairs {
   public:
-    // Runs on another thread, and returns a callback that then runs on the loop.
-    using Job = std::function<std::function<void()>()>;
     struct Hooks {
         // Queues a job on the thread that opens and closes the groups' files.
-        std::function<void(Job)> run;
+        std::function<void(ReaderThread::Job)> run;
         std::function<std::vector<NodeId>()> list_peers;
         std::function<void(NodeId, const pb::Forwarded&)> send;
         // Returns repair::Response::holders for a request from `requester`.

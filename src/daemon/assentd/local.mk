@@ -24,7 +24,6 @@ daemon_sources = \
 	src/daemon/assentd/program.cc src/daemon/assentd/program.h \
 	src/daemon/assentd/permissions.cc src/daemon/assentd/permissions.h \
 	src/daemon/assentd/reader_thread.cc src/daemon/assentd/reader_thread.h \
-	src/daemon/assentd/sessions.cc src/daemon/assentd/sessions.h \
 	src/daemon/assentd/store_rescue.cc src/daemon/assentd/store_rescue.h \
 	src/daemon/assentd/quarantine.cc src/daemon/assentd/quarantine.h
 nodist_src_daemon_assentd_libassent_daemon_a_SOURCES = \

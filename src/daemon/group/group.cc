@@ -33,8 +33,8 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
               *replica_, ports_),
       restore_coordinator_(cohort_, *this, ports_, options.incarnation),
       cache_(replica_->delivered()),
-      peer_snapshots_(options.name, options.incarnation, ports_, *this),
       driver_(make_driver(options_, cohort_, cache_, ports_, *this, *this)),
+      peer_snapshots_(options.name, options.incarnation, *driver_, ports_, *this),
       requests_({options_.node, options_.incarnation, name(), options_.request_timeout_us,
                  [this](const pb::Reply& reply) { handle_own_reply(reply); },
                  options_.max_write_bytes, [this] { return cohort_.explain_stopped_writes(); },
@@ -52,7 +52,6 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
         catch_up_index_ = kUnknownCatchUpIndex;
         driver_->begin_catch_up();
     }
-    peer_snapshots_.set_driver(*driver_);
 }
 
 Group::~Group() = default;

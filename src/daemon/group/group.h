@@ -189,9 +189,9 @@ class Group : private ReplicaCore, private DriverCallbacks {
     restore::Cohort cohort_;
     restore::Coordinator restore_coordinator_;
     DecidedEntryCache cache_;
-    PeerSnapshots peer_snapshots_;
     LedgerHolds ledger_holds_;
     const std::unique_ptr<ApplicationDriver> driver_;
+    PeerSnapshots peer_snapshots_;
     Requests requests_;
     Watches watches_;
     Comparisons comparisons_;

@@ -31,8 +31,6 @@ namespace assent::kv {
 
 namespace {
 
-rocksdb::Slice slice(std::string_view bytes) { return {bytes.data(), bytes.size()}; }
-
 // The free space that the final flush needs in addition to the buffered data.
 constexpr uint64_t kMinFreeBytesToClose = 8 << 20;
 // The free space is checked each time this many bytes of a snapshot have been loaded.
@@ -71,7 +69,7 @@ class DeletionFilter {
     bool admit(const WriteBuffer::Change& change) {
         if (change.value) return true;
         const bool exists = run_length_ >= kCheckedKeysPerRun ||
-                            db_.KeyMayExist(rocksdb::ReadOptions(), slice(change.key), &value_);
+                            db_.KeyMayExist(rocksdb::ReadOptions(), change.key, &value_);
         run_length_ = exists ? (run_length_ + 1) % kMaxRunLength : 0;
         return exists;
     }
@@ -391,7 +389,7 @@ bool RocksStore::get_concurrently(std::string_view key, std::string& value) {
     const rocksdb::Status* read = prefetched_ ? prefetched_->take(key, value) : nullptr;
     rocksdb::ReadOptions options;
     options.fill_cache = false;
-    const rocksdb::Status status = read ? *read : db_->Get(options, slice(key), &value);
+    const rocksdb::Status status = read ? *read : db_->Get(options, key, &value);
     const bool found = !status.IsNotFound();
     if (found) check(status, "reading");
     options_.cache->insert(make_cache_key(key), found ? ValueCache::Value(value) : std::nullopt,
@@ -459,8 +457,7 @@ bool RocksStore::write_to_memtable(const WriteBuffer& buffer) {
     DeletionFilter filter(*db_);
     for (const WriteBuffer::Change& change : buffer.changes()) {
         if (!filter.admit(change)) continue;
-        check(change.value ? batch_->Put(slice(change.key), slice(*change.value))
-                           : batch_->Delete(slice(change.key)),
+        check(change.value ? batch_->Put(change.key, *change.value) : batch_->Delete(change.key),
               "writing");
     }
     rocksdb::WriteOptions no_wal_options = rocks::make_write_options();
@@ -521,8 +518,7 @@ std::vector<WriteBuffer::Change> RocksStore::write_changes_file(const WriteBuffe
                 std::filesystem::remove(path);
                 check(file.Open(path), "writing");
             }
-            check(change.value ? file.Put(slice(change.key), slice(*change.value))
-                               : file.Delete(slice(change.key)),
+            check(change.value ? file.Put(change.key, *change.value) : file.Delete(change.key),
                   "writing");
             bytes += change.key.size() + change.value.value_or("").size();
             changes[written_count++] = change;
@@ -595,8 +591,7 @@ Result<void> RocksStore::install(Index applied) {
     memtable_is_dirty_ = false;
     open();
     active_copy_.reset();
-    applied_ = applied;
-    durable_ = applied.value;
+    set_initial_index(applied);
     return {};
 }
 

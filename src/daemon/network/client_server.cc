@@ -150,12 +150,10 @@ void ClientServer::enqueue_connection(Fd socket, const std::optional<Address>& f
 }
 
 void ClientServer::schedule_admission() {
-    if (pending_connection_count_ > 0 && !std::exchange(is_admission_scheduled_, true))
-        defer([this] { admit_connections(); });
+    if (pending_connection_count_ > 0) admission_.schedule();
 }
 
 void ClientServer::admit_connections() {
-    is_admission_scheduled_ = false;
     evict_stalled_handshakes();
     const auto is_eligible = [this](const auto& user) {
         return !needs_key(user.second.front().from) ||

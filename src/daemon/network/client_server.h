@@ -94,29 +94,22 @@ struct SessionInfo {
 // every batch, after all code that may queue replies.
 class ClientServer {
   public:
-    // Fills in the reply to a Hello. Any code other than DONE rejects the session.
-    using HelloFn = std::function<void(const SessionInfo&, const pb::Hello&, pb::HelloReply&)>;
-    // Handles a request of a known type. The handler must call reply() exactly once, now or later.
-    using RequestFn = std::function<void(const SessionInfo&, pb::Request&&)>;
-    // Fills in the reply to an Attach. Any code other than DONE closes the session. DONE turns it
-    // into an application session, and on_attached is called once the reply is queued.
-    using AttachFn = std::function<void(const SessionInfo&, const pb::Attach&, pb::AttachReply&)>;
-    using AttachedFn = std::function<void(SessionId)>;
-    using ApplicationFn = std::function<void(SessionId, const pb::FromApplication&)>;
-    // Handles a frame that continues a pending request, such as WatchAck or SnapshotChunk. The
-    // server drops such a frame if the request is not pending.
-    using ContinuationFn = std::function<void(SessionId, const pb::ClientFrame&)>;
-    // Called when an established session has closed. Its pending requests need no reply.
-    using ClosedFn = std::function<void(SessionId)>;
     struct Handlers {
-        HelloFn on_hello;
-        RequestFn on_request;
-        ClosedFn on_closed;
+        // Fills in the reply to a Hello. Any code other than DONE rejects the session.
+        std::function<void(const SessionInfo&, const pb::Hello&, pb::HelloReply&)> on_hello;
+        // Handles a request of a known type. It must call reply() exactly once, now or later.
+        std::function<void(const SessionInfo&, pb::Request&&)> on_request;
+        // Called when an established session has closed. Its pending requests need no reply.
+        std::function<void(SessionId)> on_closed;
+        // Fills in the reply to an Attach. Any code other than DONE closes the session. DONE turns
+        // it into an application session, and on_attached is called once the reply is queued.
         // Optional. If it is not set, every Attach is rejected.
-        AttachFn on_attach;
-        AttachedFn on_attached;
-        ApplicationFn on_application;
-        ContinuationFn on_continuation;
+        std::function<void(const SessionInfo&, const pb::Attach&, pb::AttachReply&)> on_attach;
+        std::function<void(SessionId)> on_attached;
+        std::function<void(SessionId, const pb::FromApplication&)> on_application;
+        // Handles a frame that continues a pending request, such as WatchAck or SnapshotChunk. The
+        // server drops such a frame if the request is not pending.
+        std::function<void(SessionId, const pb::ClientFrame&)> on_continuation;
         // Optional. Returns whether a request is urgent. An urgent request has a small reply, so it
         // may overtake requests of its session that are waiting for reply buffer space.
         std::function<bool(const pb::Request&)> is_urgent;
@@ -244,8 +237,7 @@ class ClientServer {
     // The total number of connections in `admission_queues_`.
     size_t pending_connection_count_ = 0;
     std::string last_admitted_user_;
-    // Whether a call of admit_connections() is scheduled.
-    bool is_admission_scheduled_ = false;
+    DeferredCall admission_{loop_, [this] { admit_connections(); }};
     // The time at which a refused connection was last logged.
     int64_t last_refusal_log_us_ = 0;
     Quotas quotas_;

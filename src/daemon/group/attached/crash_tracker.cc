@@ -25,7 +25,8 @@ bool CrashTracker::attribute_crash(const SocketSession& session,
     const std::optional<SocketSession::CurrentWrite> current = session.current_write();
     if (!current) return false;
     const IndexRange& unapplied = current->unapplied;
-    if (!step) record_suspected_prepares(current->highest_prepare_index);
+    if (!step)
+        last_isolated_index_ = std::max(last_isolated_index_, current->highest_prepare_index);
     if (!step && !unapplied.is_empty()) record_suspected_writes(unapplied);
     if (step) {
         record_stop(*step, core, group, now_us);

@@ -34,10 +34,6 @@ class CrashTracker {
         ++record.count;
         record.last_crash_us = now_us;
     }
-    // Records a crash while the prepare requests up to `upto` were unanswered.
-    void record_suspected_prepares(Index upto) {
-        last_isolated_index_ = std::max(last_isolated_index_, upto);
-    }
     // Records a crash while the confirmed writes in `unapplied` were in progress. Delivering writes
     // one at a time is slow, so a range is isolated only if it has been suspected before.
     void record_suspected_writes(const IndexRange& unapplied) {

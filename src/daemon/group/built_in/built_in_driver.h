@@ -97,7 +97,6 @@ class BuiltInDriver : public ApplicationDriver {
     }
     std::optional<LeaseUsage> lease_usage() const override { return application().lease_usage(); }
     uint32_t format() const override { return application().format(); }
-    Index durable_applied() const override { return application().durable_applied(); }
     pb::LeaseHolders list_holders() const override { return leases_.list_holders(); }
     bool is_urgent(const std::vector<DecidedEntry>& entries) const override;
     void on_decided(Index) override { deliver_entries_if_due(); }

@@ -145,8 +145,6 @@ class ApplicationDriver {
     virtual std::optional<LeaseUsage> lease_usage() const { return {}; }
     // Returns the format of the built-in application's store, or 0.
     virtual uint32_t format() const { return 0; }
-    // Returns the index that the built-in application's store has made durable, or 0.
-    virtual Index durable_applied() const { return {}; }
     // Returns the holders of claims in the applied state.
     virtual pb::LeaseHolders list_holders() const { return {}; }
     // Returns the longest lease that the application grants by its own means, or 0.

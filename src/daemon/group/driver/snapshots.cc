@@ -18,7 +18,7 @@ void Snapshots::save(const Client& client) {
     message.mutable_snapshot_save()->set_chunk_bytes(kChunkBytes);
     message.mutable_snapshot_save()->set_window_bytes(kWindowBytes);
     message.mutable_snapshot_save()->set_may_lag(client.peer != nullptr);
-    send_to_application(std::move(message));
+    send_to_application_(std::move(message));
 }
 
 void Snapshots::restore(const Client& client, const Restore& restore) {
@@ -47,7 +47,7 @@ void Snapshots::begin_load(ports::Ledger& ledger, Index durable) {
     load.set_cluster_low(restore_.cluster.low);
     load.set_open_ended(restore_.is_open_ended);
     load.set_is_trial(restore_.is_trial);
-    send_to_application(std::move(message));
+    send_to_application_(std::move(message));
     send_ack_to_client(0);
     if (!restore_.bytes && !restore_.is_open_ended) finish_sending();
 }
@@ -113,7 +113,7 @@ void Snapshots::handle_client_input(const pb::ClientFrame& frame) {
         pb::ToApplication message;
         message.mutable_snapshot_ack()->set_id(id_);
         message.mutable_snapshot_ack()->set_bytes(acked_bytes_);
-        send_to_application(std::move(message));
+        send_to_application_(std::move(message));
     }
 }
 
@@ -128,7 +128,7 @@ void Snapshots::handle_client_input(const pb::SnapshotChunk& chunk) {
     pb::ToApplication message;
     *message.mutable_snapshot_chunk() = chunk;
     message.mutable_snapshot_chunk()->set_id(id_);
-    send_to_application(std::move(message));
+    send_to_application_(std::move(message));
     transferred_bytes_ += size;
     if (transferred_bytes_ == restore_.bytes && !restore_.is_open_ended) finish_sending();
 }
@@ -147,7 +147,7 @@ void Snapshots::finish_sending() {
     end.set_id(id_);
     end.set_index(restore_.index.value);
     end.set_bytes(restore_.bytes);
-    send_to_application(std::move(message));
+    send_to_application_(std::move(message));
 }
 
 void Snapshots::handle_client_closed(uint64_t session) {
@@ -170,12 +170,12 @@ void Snapshots::abort_transfer(pb::Code code, const std::string& reason) {
     if (phase_ == Phase::saving) {
         message.mutable_snapshot_abort()->set_id(id_);
         message.mutable_snapshot_abort()->set_reason(reason);
-        send_to_application(std::move(message));
+        send_to_application_(std::move(message));
     } else if (phase_ == Phase::loading) {
         message.mutable_snapshot_end()->set_id(id_);
         message.mutable_snapshot_end()->set_code(pb::OTHER_ERROR);
         message.mutable_snapshot_end()->set_reason(reason);
-        send_to_application(std::move(message));
+        send_to_application_(std::move(message));
     }
     if (phase_ != Phase::loaded) phase_ = Phase::none;
 }

@@ -134,9 +134,6 @@ class Snapshots {
     void detach_client();
     void reply(pb::Code code, const std::string& reason, Index index = Index(),
                const pb::HistoryPoint* point = nullptr);
-    void send_to_application(pb::ToApplication&& message) {
-        send_to_application_(std::move(message));
-    }
     void send_ack_to_client(uint64_t bytes);
     void finish_sending();
 

@@ -73,8 +73,8 @@ void PeerSnapshots::handle_incoming(NodeId from, const pb::Forwarded& forwarded,
         send_to_receiver(found->second, response);
         const Snapshots::Client client{0, forwarded.key(), kNever, &found->second};
         if (mismatched_nodes_.empty() || std::ranges::contains(mismatched_nodes_, from))
-            return driver_->save_snapshot(client);
-        return driver_->snapshots().refuse(
+            return driver_.save_snapshot(client);
+        return driver_.snapshots().refuse(
             client, pb::BUSY,
             "the other replicas differ, and an operator must choose the correct one. See 'A "
             "replica has diverged' in the runbook");
@@ -133,11 +133,11 @@ void PeerSnapshots::grant_credit(Receiver& receiver) {
     pb::ClientFrame frame;
     frame.mutable_snapshot_ack()->set_id(receiver.key);
     frame.mutable_snapshot_ack()->set_bytes(credit);
-    driver_->snapshots().handle_peer_frame(receiver, frame);
+    driver_.snapshots().handle_peer_frame(receiver, frame);
 }
 
 void PeerSnapshots::remove_receiver(std::map<NodeId, Receiver>::iterator receiver) {
-    driver_->snapshots().handle_peer_closed(receiver->second);
+    driver_.snapshots().handle_peer_closed(receiver->second);
     receivers_.erase(receiver);
 }
 
@@ -148,7 +148,7 @@ void PeerSnapshots::send_to_receiver(const Receiver& receiver, const pb::ServerF
     forwarded.set_digest(receiver.digest);
     forwarded.set_epoch_digest(receiver.epoch_digest);
     if (frame.has_snapshot_ack())
-        forwarded.set_is_responsive(driver_->status().state != AppState::hung);
+        forwarded.set_is_responsive(driver_.status().state != AppState::hung);
     frame.SerializeToString(forwarded.mutable_to_client());
     peers_.forward(receiver.node, forwarded.SerializeAsString());
 }
@@ -218,13 +218,13 @@ void PeerSnapshots::start_transfer(int64_t now_us) {
     }
     std::stable_partition(candidates.begin(), candidates.end(),
                           [this](NodeId n) { return n != core_.master(); });
-    if (candidates.empty() || driver_->snapshots().is_busy()) return;
+    if (candidates.empty() || driver_.snapshots().is_busy()) return;
     incoming_.emplace(candidates[attempt_count_++ % candidates.size()], ++last_key_, now_us);
     incoming_->matched = core_.matched();
     ASSENT_NOTICE("group {}: requesting a snapshot for the application from {:node}", group_,
                   incoming_->from);
-    driver_->restore_snapshot({0, incoming_->key, kNever, &sender_},
-                              {Index(), 0, core_.cluster(), true});
+    driver_.restore_snapshot({0, incoming_->key, kNever, &sender_},
+                             {Index(), 0, core_.cluster(), true});
 }
 
 void PeerSnapshots::send_request(int64_t now_us) {
@@ -329,7 +329,7 @@ void PeerSnapshots::deliver_buffered_chunks() {
         *frame.mutable_snapshot_chunk() = std::move(chunk);
         frame.mutable_snapshot_chunk()->set_id(incoming_->key);
         incoming_->buffered_chunks.pop_front();
-        driver_->snapshots().handle_peer_frame(sender_, frame);
+        driver_.snapshots().handle_peer_frame(sender_, frame);
     }
 }
 
@@ -357,7 +357,7 @@ void PeerSnapshots::try_install() {
             fail("the snapshot contains more writes than the master's ledger");
         return;
     }
-    driver_->snapshots().finish_sending(sender_, end.index);
+    driver_.snapshots().finish_sending(sender_, end.index);
 }
 
 // Returns whether the ledger can never reach the snapshot's last entry. That is the case if the
@@ -384,7 +384,7 @@ void PeerSnapshots::fail(const std::string& reason, int64_t pause_us) {
     send_to_sender(stop);
     incoming_.reset();
     next_attempt_us_ = clock_.raw_us() + pause_us;
-    driver_->snapshots().handle_peer_closed(sender_);
+    driver_.snapshots().handle_peer_closed(sender_);
 }
 
 bool PeerSnapshots::is_sender_stalled(int64_t now_us) const {
@@ -415,7 +415,7 @@ void PeerSnapshots::tick(int64_t now_us) {
         if (now_us - std::max(incoming_->last_contact_us, incoming_->last_request_us) >=
             kRequestRetryUs)
             send_request(now_us);
-    } else if (!incoming_ && now_us >= next_attempt_us_ && driver_->needs_snapshot()) {
+    } else if (!incoming_ && now_us >= next_attempt_us_ && driver_.needs_snapshot()) {
         start_transfer(now_us);
     }
 }

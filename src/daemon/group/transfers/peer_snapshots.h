@@ -32,11 +32,10 @@ struct SnapshotProgress {
 
 class PeerSnapshots {
   public:
-    PeerSnapshots(std::string group, Incarnation incarnation, const Ports& ports, const Core& core)
+    PeerSnapshots(std::string group, Incarnation incarnation, ApplicationDriver& driver,
+                  const Ports& ports, const Core& core)
         : group_(std::move(group)), incarnation_(incarnation), peers_(ports.peers),
-          clock_(ports.clock), core_(core) {}
-    // Sets the application's driver. Must be called before any other function.
-    void set_driver(ApplicationDriver& driver) { driver_ = &driver; }
+          clock_(ports.clock), core_(core), driver_(driver) {}
 
     // Sets the nodes whose states differ although none has a majority. No snapshot is sent to any
     // other node, because that copy would settle the mismatch in place of the operator.
@@ -171,7 +170,7 @@ class PeerSnapshots {
     ports::Peers& peers_;
     ports::Clock& clock_;
     const Core& core_;
-    ApplicationDriver* driver_ = nullptr;
+    ApplicationDriver& driver_;
     std::vector<NodeId> connected_nodes_;
     std::vector<NodeId> mismatched_nodes_;
     std::map<NodeId, Receiver> receivers_;

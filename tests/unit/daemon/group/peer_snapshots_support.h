@@ -15,7 +15,6 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
   protected:
     IncomingSnapshotFixture() {
         view_nodes = {NodeId(1), NodeId(2)};
-        peers_.set_driver(*this);
         peers_.on_connections({NodeId(2)});
         peers_.tick(now_us);
     }
@@ -81,7 +80,7 @@ class IncomingSnapshotFixture : public testing::Test, public FakeEnvironment, pu
                    : &to_application_.back().snapshot_end();
     }
 
-    PeerSnapshots peers_{"kv", Incarnation(7), ports(), *this};
+    PeerSnapshots peers_{"kv", Incarnation(7), *this, ports(), *this};
     Snapshots snapshots_{*this, [this](pb::ToApplication&& m) {
                              to_application_.push_back(std::move(m));
                          }};

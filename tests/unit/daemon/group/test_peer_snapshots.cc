@@ -95,10 +95,9 @@ TEST_F(PeerSnapshotsTest, PrefersFollowerAsSender) {
     pb::ServerFrame busy;
     busy.mutable_reply()->set_code(pb::BUSY);
     receive_frame(5, busy);
-    PeerSnapshots peers("kv", Incarnation(8), ports(), *this);
+    PeerSnapshots peers("kv", Incarnation(8), *this, ports(), *this);
     view_nodes = {NodeId(1), NodeId(2), NodeId(3)};
     master_node = NodeId(2);
-    peers.set_driver(*this);
     peers.on_connections({NodeId(2), NodeId(3)});
     peers.tick(now_us);
     EXPECT_EQ(peers.progress().from, NodeId(3));

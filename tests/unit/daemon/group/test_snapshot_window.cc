@@ -16,7 +16,6 @@ class TransferNode : public FakeEnvironment, public NullDriver {
     explicit TransferNode(uint32_t id) {
         self = NodeId(id);
         view_nodes = {NodeId(1), NodeId(2)};
-        transfers.set_driver(*this);
         transfers.on_connections({NodeId(3 - id)});
     }
 
@@ -68,7 +67,7 @@ class TransferNode : public FakeEnvironment, public NullDriver {
         EXPECT_TRUE(snapshots_.handle_load_ack(taken));
     }
 
-    PeerSnapshots transfers{"kv", Incarnation(7), ports(), *this};
+    PeerSnapshots transfers{"kv", Incarnation(7), *this, ports(), *this};
     std::deque<std::pair<int64_t, pb::Forwarded>> in_flight;  // with the time of arrival
     uint64_t link_rate = 1;                                   // bytes per second
     int64_t delay_us = 0;

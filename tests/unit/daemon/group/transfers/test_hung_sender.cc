@@ -67,8 +67,7 @@ class SnapshotSenderProgressTest : public testing::Test, public FakeEnvironment,
 };
 
 TEST_F(SnapshotSenderProgressTest, ReportsWhetherApplicationIsWorking) {
-    PeerSnapshots peers("kv", Incarnation(7), ports(), *this);
-    peers.set_driver(*this);
+    PeerSnapshots peers("kv", Incarnation(7), *this, ports(), *this);
     pb::ClientFrame save_request;
     save_request.mutable_request()->mutable_snapshot_save();
     pb::Forwarded forwarded;

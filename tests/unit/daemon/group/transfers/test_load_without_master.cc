@@ -53,8 +53,7 @@ class SnapshotSenderReplyTest : public testing::Test, public FakeEnvironment, pu
 
 TEST_F(SnapshotSenderReplyTest, ReplyContainsEpochOfLastEntry) {
     ledger = {write_at(1, "", 3)};
-    PeerSnapshots peers("kv", Incarnation(7), ports(), *this);
-    peers.set_driver(*this);
+    PeerSnapshots peers("kv", Incarnation(7), *this, ports(), *this);
     pb::ClientFrame frame;
     frame.mutable_request()->mutable_snapshot_save();
     pb::Forwarded request;
