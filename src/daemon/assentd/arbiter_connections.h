@@ -41,8 +41,6 @@ class ArbiterConnections {
 
     ArbiterConnections(Loop& loop, NodeId self, std::string cluster_name, Hooks hooks);
     ~ArbiterConnections();
-    ArbiterConnections(const ArbiterConnections&) = delete;
-    ArbiterConnections& operator=(const ArbiterConnections&) = delete;
 
     // Returns the group's interface to the arbiters, which is valid for the lifetime of this
     // object.

@@ -85,8 +85,6 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& options);
     // A group that has been started must be stopped first.
     ~LocalGroup() override;
-    LocalGroup(const LocalGroup&) = delete;
-    LocalGroup& operator=(const LocalGroup&) = delete;
 
     // Creates the Group and connects it to the event loop. The arguments must outlive stop().
     void start(Corosync& corosync, SharedRing& ring, ports::Clients& clients, ports::Peers& peers,

@@ -26,8 +26,6 @@ class ReaderThread {
     }
     // Waits for the running job. Callbacks that have not run yet are discarded.
     ~ReaderThread() = default;
-    ReaderThread(const ReaderThread&) = delete;
-    ReaderThread& operator=(const ReaderThread&) = delete;
 
     // Queues a job. Jobs run one at a time, in the order in which their requesters were queued. If
     // `requester` already has a job that has not started, the new job replaces it, so the queue

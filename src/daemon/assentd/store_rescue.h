@@ -27,8 +27,6 @@ class StoreRescue {
                 ReaderThread::PostFn post);
     // Aborts a rescue that is in progress. The next process repeats it.
     ~StoreRescue();
-    StoreRescue(const StoreRescue&) = delete;
-    StoreRescue& operator=(const StoreRescue&) = delete;
 
     // Returns false if the group should handle the Attach request. Otherwise fills in `reply`, and
     // the caller must call activate() once it has queued a reply with the code DONE.

@@ -46,8 +46,6 @@ class Group : private ReplicaCore, private DriverCallbacks {
     Group(const GroupOptions& options, std::unique_ptr<Replica> replica, const Transport& transport,
           const Ports& ports, StepChecker* checker = nullptr);
     ~Group() override;
-    Group(const Group&) = delete;
-    Group& operator=(const Group&) = delete;
 
     // Starts the replica. Must be called once, before any input is passed to the group.
     void start();

@@ -85,8 +85,6 @@ class RocksStore::RocksView : public KvStore::View {
           snapshot_(db_.get()), overlay_{std::move(newer), std::move(older)},
           disk_was_full_(store.read_only_ || store.files_->is_waiting()) {}
     ~RocksView() override { store_.empty_ranges_.remove_reader(); }
-    RocksView(const RocksView&) = delete;
-    RocksView& operator=(const RocksView&) = delete;
     bool holds_large_copy() const override {
         return overlay_.newer && (disk_was_full_ || overlay_.newer->bytes() > kSmallCopyBytes);
     }

@@ -118,8 +118,6 @@ class ClientServer {
     // Throws Failure if it cannot listen on the Unix socket.
     ClientServer(Loop& loop, ClientServerOptions options, Handlers handlers);
     ~ClientServer();
-    ClientServer(const ClientServer&) = delete;
-    ClientServer& operator=(const ClientServer&) = delete;
 
     // Replaces the set of TCP addresses on which the server listens. Port 0 lets the kernel choose.
     // If an address cannot be bound, returns the error and still listens on the other addresses;

@@ -95,8 +95,6 @@ class PeerConnections {
     PeerConnections(Loop& loop, PeerConnectionOptions options, FrameFn on_frame,
                     ChangedFn on_changed, IncomingFn on_incoming = {});
     ~PeerConnections();
-    PeerConnections(const PeerConnections&) = delete;
-    PeerConnections& operator=(const PeerConnections&) = delete;
 
     // Returns the announcement of this incarnation's secret. Send it only through corosync.
     std::string key_announcement() const { return keys_.announcement(); }
