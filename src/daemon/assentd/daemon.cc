@@ -52,7 +52,7 @@ bool is_unconfigured(const std::vector<Node>& nodes) {
     if (nodes.size() != 1) return false;
     const LinkAddresses& links =
         nodes.front().addresses.empty() ? nodes.front().configured : nodes.front().addresses;
-    return std::all_of(links.begin(), links.end(), [](const auto& link) {
+    return std::ranges::all_of(links, [](const auto& link) {
         const std::string& address = link.second;
         return address.starts_with("127.") || address == "::1" || address == "localhost";
     });

@@ -38,9 +38,7 @@ bool might_contain_node(const Section& keys, NodeId node) {
 void carry_over_statuses(pb::Host& previous, pb::Host& current) {
     auto& earlier = *previous.mutable_groups();
     for (pb::GroupReport& report : *current.mutable_groups()) {
-        const auto found = std::find_if(earlier.begin(), earlier.end(), [&](const auto& other) {
-            return other.group() == report.group();
-        });
+        const auto found = std::ranges::find(earlier, report.group(), &pb::GroupReport::group);
         if (!report.status().empty() || found == earlier.end()) continue;
         report.mutable_status()->swap(*found->mutable_status());
         report.set_status_ms(found->status_ms());

@@ -7,9 +7,7 @@ namespace assent {
 void ReaderThread::submit(uint64_t requester, Job job) {
     {
         const std::lock_guard guard(mutex_);
-        const auto existing = std::find_if(jobs_.begin(), jobs_.end(), [&](const auto& queued) {
-            return queued.first == requester;
-        });
+        const auto existing = std::ranges::find(jobs_, requester, &std::pair<uint64_t, Job>::first);
         if (existing == jobs_.end()) {
             jobs_.emplace_back(requester, std::move(job));
         } else {

@@ -364,10 +364,7 @@ ApplicationRunner::Request ApplicationRunner::take_next_scan() {
         const auto last = last_scan_by_requester_.find(request.requester);
         return last == last_scan_by_requester_.end() ? 0 : last->second;
     };
-    const auto next = std::min_element(waiting_scans_.begin(), waiting_scans_.end(),
-                                       [&](const Request& a, const Request& b) {
-                                           return last_scan_number(a) < last_scan_number(b);
-                                       });
+    const auto next = std::ranges::min_element(waiting_scans_, {}, last_scan_number);
     Request request = std::move(*next);
     waiting_scans_.erase(next);
     if (waiting_scans_.empty()) last_scan_by_requester_.clear();

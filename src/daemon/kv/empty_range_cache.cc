@@ -89,10 +89,9 @@ void EmptyRangeCache::record_empty_range(std::string_view from, std::string_view
     if (first >= end) return;
     ranges_.erase(ranges_.lower_bound(first), ranges_.lower_bound(end));
     if (ranges_.size() >= kMaxRanges)
-        ranges_.erase(
-            std::min_element(ranges_.begin(), ranges_.end(), [](const auto& a, const auto& b) {
-                return a.second.since_version < b.second.since_version;
-            }));
+        ranges_.erase(std::ranges::min_element(ranges_, {}, [](const auto& item) {
+            return item.second.since_version;
+        }));
     ranges_.emplace(std::move(first), EmptyRange{std::move(end), version});
     is_active_ = true;
 }

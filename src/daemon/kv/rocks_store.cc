@@ -366,8 +366,8 @@ void RocksStore::prefetch(const std::vector<std::string>& keys) {
     prefetched_.reset();
     auto prefetched = std::make_unique<PrefetchedValues>();
     std::string ignored_value;
-    std::copy_if(keys.begin(), keys.end(), std::back_inserter(prefetched->keys),
-                 [&](const std::string& key) { return !find(key, ignored_value); });
+    std::ranges::copy_if(keys, std::back_inserter(prefetched->keys),
+                         [&](const std::string& key) { return !find(key, ignored_value); });
     const size_t count = prefetched->keys.size();
     if (count < 2) return;
     const std::vector<rocksdb::Slice> slices(prefetched->keys.begin(), prefetched->keys.end());

@@ -56,10 +56,7 @@ class OverlayCursor {
     static Changes starting_at(const FrozenChanges* copy, std::string_view from) {
         if (!copy) return {};
         const std::vector<WriteBuffer::Change>& all = copy->sorted();
-        const auto is_before = [from](const WriteBuffer::Change& change) {
-            return change.key < from;
-        };
-        return {std::partition_point(all.begin(), all.end(), is_before), all.end()};
+        return {std::ranges::lower_bound(all, from, {}, &WriteBuffer::Change::key), all.end()};
     }
     const WriteBuffer::Change* peek() const {
         if (older_.empty()) return newer_.empty() ? nullptr : &newer_.front();

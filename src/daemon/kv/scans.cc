@@ -40,15 +40,11 @@ void Scans::retain(const Scan& scan) {
         return !in_memory || item.second.scan.view->holds_large_copy();
     };
     const auto limit = ptrdiff_t(in_memory ? limits_.max_scans_in_memory : limits_.max_scans);
-    if (std::count_if(retained_scans_.begin(), retained_scans_.end(), counts_toward_limit) <= limit)
-        return;
-    retained_scans_.erase(
-        std::min_element(retained_scans_.begin(), retained_scans_.end(),
-                         [&](const auto& a, const auto& b) {
-                             return counts_toward_limit(a) != counts_toward_limit(b)
-                                        ? counts_toward_limit(a)
-                                        : a.second.last_used_us < b.second.last_used_us;
-                         }));
+    if (std::ranges::count_if(retained_scans_, counts_toward_limit) <= limit) return;
+    const auto rank = [&](const auto& item) {
+        return std::pair(!counts_toward_limit(item), item.second.last_used_us);
+    };
+    retained_scans_.erase(std::ranges::min_element(retained_scans_, {}, rank));
 }
 
 // If the retained scans refer to too many blocks of shared memory, drops the scans that use the
@@ -60,10 +56,8 @@ void Scans::limit_shared_memory() {
             last_used_us[block] = std::max(last_used_us[block], kept.last_used_us);
     }
     if (last_used_us.size() <= limits_.max_scans_in_memory) return;
-    const void* oldest =
-        std::min_element(last_used_us.begin(), last_used_us.end(),
-                         [](const auto& a, const auto& b) { return a.second < b.second; })
-            ->first;
+    const auto get_time = [](const auto& item) { return item.second; };
+    const void* oldest = std::ranges::min_element(last_used_us, {}, get_time)->first;
     std::erase_if(retained_scans_, [oldest](const auto& item) {
         return item.second.scan.view->shared_memory() == oldest;
     });

@@ -112,9 +112,7 @@ Result<void> ClientServer::listen(const std::vector<Address>& addresses) {
     });
     Result<void> result;
     for (const Address& address : addresses) {
-        if (std::any_of(tcp_endpoints_.begin(), tcp_endpoints_.end(),
-                        [&](const TcpEndpoint& endpoint) { return endpoint.address == address; }))
-            continue;
+        if (std::ranges::contains(tcp_endpoints_, address, &TcpEndpoint::address)) continue;
         try {
             tcp_endpoints_.push_back(
                 {address,
@@ -136,11 +134,8 @@ void ClientServer::enqueue_connection(Fd socket, const std::optional<Address>& f
         admission_queues_[from ? user_of(*from) : user_of(get_peer_credentials(socket.get()))];
     user_queue.push_back({std::move(socket), from});
     if (++pending_connection_count_ > kMaxPendingConnections) {
-        const auto is_shorter = [](const auto& a, const auto& b) {
-            return a.second.size() < b.second.size();
-        };
-        const auto longest_queue =
-            std::max_element(admission_queues_.begin(), admission_queues_.end(), is_shorter);
+        const auto get_length = [](const auto& item) { return item.second.size(); };
+        const auto longest_queue = std::ranges::max_element(admission_queues_, {}, get_length);
         // Removing the entry closes the connection. The client will retry.
         longest_queue->second.pop_back();
         if (longest_queue->second.empty()) admission_queues_.erase(longest_queue);
@@ -163,7 +158,7 @@ void ClientServer::admit_connections() {
         auto next = std::find_if(admission_queues_.upper_bound(last_admitted_user_),
                                  admission_queues_.end(), is_eligible);
         if (next == admission_queues_.end())
-            next = std::find_if(admission_queues_.begin(), admission_queues_.end(), is_eligible);
+            next = std::ranges::find_if(admission_queues_, is_eligible);
         // If no connection is eligible, admission resumes when a handshake completes or is evicted.
         if (next == admission_queues_.end()) return;
         last_admitted_user_ = next->first;
@@ -229,8 +224,7 @@ void ClientServer::evict_stalled_handshakes() {
                (session.stream->has_received_input() ? kHandshakeTimeoutUs : kFirstByteTimeoutUs);
     };
     while (unauthenticated_sessions_.size() >= kMaxConcurrentHandshakes) {
-        const auto found = std::find_if(unauthenticated_sessions_.begin(),
-                                        unauthenticated_sessions_.end(), is_stalled);
+        const auto found = std::ranges::find_if(unauthenticated_sessions_, is_stalled);
         if (found == unauthenticated_sessions_.end()) return;
         abort_session(*found, "the handshake stalled while other clients were waiting");
     }
@@ -330,8 +324,7 @@ std::vector<const SessionInfo*> ClientServer::established_sessions() const {
     for (const auto& [id, session] : sessions_) {
         if (session->is_established) infos.push_back(&session->info);
     }
-    std::sort(infos.begin(), infos.end(),
-              [](const SessionInfo* a, const SessionInfo* b) { return a->id < b->id; });
+    std::ranges::sort(infos, {}, &SessionInfo::id);
     return infos;
 }
 

@@ -71,8 +71,9 @@ PeerConnections::PeerConnections(Loop& loop, PeerConnectionOptions options, Fram
     // Create a TLS session now, so that a host that forbids TLS 1.3 fails at startup.
     if (options_.tls) (void)Tls(-1, TlsKey{kPeerIdentity, "x"});
     listen(options_.listen);
-    if (std::none_of(listen_endpoints_.begin(), listen_endpoints_.end(),
-                     [](const ListenEndpoint& endpoint) { return endpoint.listener != nullptr; }))
+    if (std::ranges::none_of(listen_endpoints_, [](const ListenEndpoint& endpoint) {
+            return endpoint.listener != nullptr;
+        }))
         throw Failure(
             fmt::format("{}; see 'listen' and 'port' in assent.conf(5)",
                         listen_endpoints_.empty()
@@ -99,10 +100,7 @@ void PeerConnections::listen(const NodeAddresses& addresses) {
         return !std::ranges::contains(configured, endpoint.address);
     });
     for (const Address& address : configured) {
-        if (std::none_of(listen_endpoints_.begin(), listen_endpoints_.end(),
-                         [&](const ListenEndpoint& endpoint) {
-                             return endpoint.address == address;
-                         }))
+        if (!std::ranges::contains(listen_endpoints_, address, &ListenEndpoint::address))
             listen_endpoints_.push_back({address, nullptr, {}});
     }
     open_listeners();
@@ -132,9 +130,9 @@ void PeerConnections::open_listeners() {
 }
 
 uint16_t PeerConnections::port() const {
-    const auto bound =
-        std::find_if(listen_endpoints_.begin(), listen_endpoints_.end(),
-                     [](const ListenEndpoint& endpoint) { return endpoint.listener != nullptr; });
+    const auto bound = std::ranges::find_if(listen_endpoints_, [](const ListenEndpoint& endpoint) {
+        return endpoint.listener != nullptr;
+    });
     return bound == listen_endpoints_.end() ? 0 : bound->listener->port();
 }
 
@@ -473,11 +471,10 @@ void PeerConnections::handle_handshake_timeout(Peer& peer) {
 void PeerConnections::handle_stall(Peer& peer, const std::string& reason) {
     constexpr size_t kSmallSegmentBytes = 1'200;
     const int64_t now = raw_now_us();
-    const bool is_peer_alive =
-        std::any_of(incoming_.begin(), incoming_.end(), [&](const auto& item) {
-            return item.second->node == peer.node &&
-                   now - item.second->last_input_us < 2 * options_.ping_interval_us;
-        });
+    const bool is_peer_alive = std::ranges::any_of(incoming_, [&](const auto& item) {
+        return item.second->node == peer.node &&
+               now - item.second->last_input_us < 2 * options_.ping_interval_us;
+    });
     if (is_peer_alive && !peer.uses_small_segments() &&
         unacknowledged_bytes(peer.stream->fd()) > kSmallSegmentBytes) {
         peer.small_segments_address = peer.address();

@@ -63,10 +63,8 @@ void PeerConnections::accept(Fd socket, const Address& from) {
 // round trips, so a legitimate node can complete it even while the port is being flooded.
 void PeerConnections::evict_oldest_unauthenticated() {
     const auto is_unauthenticated = [](const auto& item) { return !item.second->node; };
-    if (size_t(std::count_if(incoming_.begin(), incoming_.end(), is_unauthenticated)) <
-        kMaxUnauthenticated)
-        return;
-    const auto oldest = std::find_if(incoming_.begin(), incoming_.end(), is_unauthenticated);
+    if (size_t(std::ranges::count_if(incoming_, is_unauthenticated)) < kMaxUnauthenticated) return;
+    const auto oldest = std::ranges::find_if(incoming_, is_unauthenticated);
     oldest->second->stream->close();
     incoming_.erase(oldest);
 }
@@ -110,7 +108,7 @@ void PeerConnections::handle_incoming_frame(IncomingConnection& connection,
 }
 
 bool PeerConnections::is_receiving_from(NodeId from) const {
-    return std::any_of(incoming_.begin(), incoming_.end(), [from](const auto& item) {
+    return std::ranges::any_of(incoming_, [from](const auto& item) {
         return item.second->is_in_use && item.second->node == from;
     });
 }
@@ -175,8 +173,9 @@ void PeerConnections::adopt_connection(IncomingConnection& connection) {
 // the peer has just connected, because that address is known to work.
 void PeerConnections::connect_back(Peer& peer, const Address& address) {
     if (peer.is_up) return;
-    const auto match = std::find_if(peer.addresses.begin(), peer.addresses.end(),
-                                    [&](const Address& a) { return a.has_same_ip(address); });
+    const auto match = std::ranges::find_if(peer.addresses, [&](const Address& a) {
+        return a.has_same_ip(address);
+    });
     const size_t address_index =
         match == peer.addresses.end() ? peer.address_index : size_t(match - peer.addresses.begin());
     // Do not interrupt an attempt that is already in progress to this address.

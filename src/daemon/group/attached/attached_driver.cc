@@ -629,8 +629,8 @@ void AttachedDriver::announce_session() {
 void AttachedDriver::record_prepare_latency(const Replies& replies) {
     const Index timed_index = prepare_timer_.timed_index;
     if (!timed_index) return;
-    const bool answered = std::any_of(replies.accepted.begin(), replies.accepted.end(),
-                                      [timed_index](Index i) { return i >= timed_index; });
+    const bool answered =
+        std::ranges::any_of(replies.accepted, [timed_index](Index i) { return i >= timed_index; });
     if (answered || !replies.rejected.empty() || timed_index <= reported_applied_index_)
         prepare_timer_.stop(ports_.clock.raw_us());
 }

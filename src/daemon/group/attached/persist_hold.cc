@@ -12,7 +12,7 @@ namespace {
 bool can_hold(const Persist& request) {
     const auto is_write = [](const EntryPtr& entry) { return entry->kind == EntryKind::write; };
     return !request.state && !request.truncate_from && !request.compaction_point &&
-           std::all_of(request.append.begin(), request.append.end(), is_write);
+           std::ranges::all_of(request.append, is_write);
 }
 
 }  // namespace

@@ -433,8 +433,7 @@ Result<void> SocketSession::handle_message(const pb::FromApplication::QueryAnswe
 Result<void> SocketSession::handle_message(const pb::FromApplication::Digest& message,
                                            int64_t now_us) {
     const Index index(message.index());
-    const auto request = std::find_if(digest_requests_.begin(), digest_requests_.end(),
-                                      [index](const DigestRequest& r) { return r.index == index; });
+    const auto request = std::ranges::find(digest_requests_, index, &DigestRequest::index);
     if (request != digest_requests_.end()) {
         replies_.digests.push_back({index, message.value(), now_us - request->sent_us});
         digest_requests_.erase(request);

@@ -268,7 +268,7 @@ std::optional<pb::MemberTable> MemberKeeper::edit_backlog() {
     table.clear_left();
     const pb::SubscriberPosition& name = backlog_request_.forget();
     auto& positions = *table.mutable_positions();
-    const auto forgotten = std::find_if(positions.begin(), positions.end(), [&](const auto& kept) {
+    const auto forgotten = std::ranges::find_if(positions, [&](const auto& kept) {
         return kept.node() == name.node() && kept.name() == name.name() &&
                kept.index() == name.index();
     });

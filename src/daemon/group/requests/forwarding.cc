@@ -122,9 +122,7 @@ bool Requests::relay_renewal(PendingRequest& pending) {
     if (pending.relay_attempts >= voters.size() && now_us - pending.relay_time_us >= kRelayRetryUs)
         pending.relay_attempts = 0;
     // Start after the relay that timed out, so that it is the last one to be tried.
-    const auto unresponsive_voter =
-        std::find_if(voters.begin(), voters.end(),
-                     [this](const Voter& v) { return v.node == unresponsive_relay_; });
+    const auto unresponsive_voter = std::ranges::find(voters, unresponsive_relay_, &Voter::node);
     const size_t first =
         unresponsive_voter == voters.end() ? 0 : size_t(unresponsive_voter - voters.begin()) + 1;
     while (pending.relay_attempts < voters.size()) {
@@ -203,9 +201,8 @@ void Requests::request_result_from_next_node(PendingRequest& pending) {
 // time of the nodes that are asked after it.
 int64_t Requests::allocate_result_timeout(PendingRequest& pending, int64_t remaining_us) const {
     const std::vector<NodeId>& nodes = core_.online_nodes();
-    const auto remaining_nodes = std::count_if(nodes.begin(), nodes.end(), [&pending](NodeId n) {
-        return n >= pending.result_node;
-    });
+    const auto remaining_nodes =
+        std::ranges::count_if(nodes, [&pending](NodeId n) { return n >= pending.result_node; });
     remaining_us /= std::max<int64_t>(1, remaining_nodes);
     pending.result_deadline_us = ports_.clock.raw_us() + remaining_us + kReplyMarginUs;
     return remaining_us;

@@ -32,9 +32,8 @@ Position get_last_position(const pb::LedgerSummary& ledger) {
 }
 
 const pb::LedgerSummary& find_newest(const Ledgers& ledgers) {
-    return *std::max_element(ledgers.begin(), ledgers.end(), [](const auto& a, const auto& b) {
-                return get_last_position(*a.second) < get_last_position(*b.second);
-            })->second;
+    const auto get_position = [](const auto& item) { return get_last_position(*item.second); };
+    return *std::ranges::max_element(ledgers, std::less(), get_position)->second;
 }
 
 // Returns a configuration without voters if the ledger has no CONFIG entry of its cluster.

@@ -12,11 +12,11 @@ Cohort::Cohort(Options options, const Replica& replica, const Ports& ports)
     : options_(std::move(options)), replica_(replica), ports_(ports), record_(options_.record) {}
 
 bool Cohort::is_in_lineage(const ClusterId& cluster) const {
-    const std::vector<EntryPtr>& configs = replica_.configs();
     if (!cluster || !replica_.cluster()) return false;
     return cluster == replica_.cluster() ||
-           std::any_of(configs.begin(), configs.end(),
-                       [&](const EntryPtr& entry) { return entry->config->cluster == cluster; });
+           std::ranges::any_of(replica_.configs(), [&](const EntryPtr& entry) {
+               return entry->config->cluster == cluster;
+           });
 }
 
 bool Cohort::has_joined_successor() const { return is_in_lineage(to_id(record_.successor())); }

@@ -202,9 +202,7 @@ pb::Reply Coordinator::retire_next_node(const pb::RestoreRequest& request,
         return std::tuple(survey.has_retired(item.second), item.second.is_master(),
                           item.first == cohort_.node());
     };
-    const auto& [node, report] =
-        *std::min_element(survey.reports.begin(), survey.reports.end(),
-                          [&](const auto& a, const auto& b) { return rank(a) < rank(b); });
+    const auto& [node, report] = *std::ranges::min_element(survey.reports, {}, rank);
     pb::RestoreMessage message;
     pb::Succession& succession = *message.mutable_retire();
     *succession.mutable_successor() = to_key(survey.successor);

@@ -25,7 +25,7 @@ inline pb::ClusterKey to_key(const ClusterId& id) {
 }
 
 inline bool contains(const ClusterKeys& keys, const ClusterId& id) {
-    return std::any_of(keys.begin(), keys.end(), [&](const auto& key) { return to_id(key) == id; });
+    return std::ranges::any_of(keys, [&](const auto& key) { return to_id(key) == id; });
 }
 
 // Appends `id` unless it is zero or present. A full list loses its oldest item.

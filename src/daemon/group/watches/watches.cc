@@ -260,8 +260,8 @@ Result<void> Watches::check_limits(uint64_t session, const ports::User& user) co
     if (watches_.list_session_keys(session).size() >= options_.max_watches_per_session)
         return Error{describe_usage("this session", options_.max_watches_per_session)};
     const auto belongs_to_user = [&](const auto& watch) { return watch.second.user == user.name; };
-    if (!user.is_trusted && size_t(std::count_if(watches_.begin(), watches_.end(),
-                                                 belongs_to_user)) >= options_.max_watches_per_user)
+    if (!user.is_trusted &&
+        size_t(std::ranges::count_if(watches_, belongs_to_user)) >= options_.max_watches_per_user)
         return Error{describe_usage(user.name, options_.max_watches_per_user) +
                      ", which is the limit per user: stop some of them, or try again later"};
     return {};
