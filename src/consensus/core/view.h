@@ -3,7 +3,6 @@
 // Rule numbers refer to doc/internals/protocol.md.
 #pragma once
 
-#include <string>
 #include <vector>
 
 #include "consensus/core/app_state.h"
@@ -40,8 +39,6 @@ struct ReplicaView {
     Position last;
     // On a follower, the last index that the master has reported.
     Index master_last_index;
-    // The lowest index that the core still holds in memory.
-    Index first_in_memory;
     // The last synced entry, whether or not it matches the current master.
     Index durable;
     // The last entry that is known to match the ledger of the current epoch's master.

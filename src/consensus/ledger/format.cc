@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <charconv>
-#include <cstring>
 
 #include "common/base/crc32c.h"
 #include "consensus/wire/entry_codec.h"

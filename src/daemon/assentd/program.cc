@@ -14,7 +14,6 @@
 #include <filesystem>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "common/base/descriptors.h"
 #include "common/base/log.h"

@@ -1,7 +1,6 @@
 #include "daemon/kv/leases.h"
 
 #include <algorithm>
-#include <iterator>
 
 #include "daemon/kv/format.h"
 

@@ -22,7 +22,6 @@
 #include <chrono>
 #include <future>
 #include <memory>
-#include <optional>
 
 #include "common/base/file_system_space.h"
 #include "daemon/kv/empty_range_cache.h"

@@ -3,7 +3,6 @@
 
 #include <deque>
 #include <memory>
-#include <string>
 #include <unordered_map>
 
 #include "daemon/network/client_server.h"

@@ -53,7 +53,6 @@ ReplicaView Reporter::make_view() const {
     view.online_nodes = view_.online_nodes();
 
     view.last = log_.last();
-    view.first_in_memory = log_.first_in_memory();
     view.durable = durability_.durable_index();
     view.matched = storage_.matched_index();
     view.accepted_index = durability_.accepted_index();

@@ -36,8 +36,6 @@ class Log {
     Position last() const { return last_; }
     // Returns the index of the last entry, or 0 if the ledger is empty.
     Index last_index() const { return last_.index; }
-    // Returns the lowest index whose entry is still in memory.
-    Index first_in_memory() const { return first_in_memory_; }
     // Returns the entry at `index`, or null if it does not exist or has been released.
     // The reference is valid until that entry is truncated or released.
     const EntryPtr& entry(Index index) const;

@@ -4,7 +4,6 @@
 
 #include <functional>
 #include <map>
-#include <vector>
 
 #include "daemon/group/core.h"
 #include "daemon/group/driver/application_driver.h"

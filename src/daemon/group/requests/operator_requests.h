@@ -1,8 +1,6 @@
 // Translates the requests with which an operator changes the group into events for the core.
 #pragma once
 
-#include <string>
-
 #include "common/base/failure.h"
 #include "common/codec/request_kinds.h"
 #include "consensus/core/event.h"

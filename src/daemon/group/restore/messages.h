@@ -2,7 +2,6 @@
 #pragma once
 
 #include <algorithm>
-#include <string>
 
 #include "consensus/core/types.h"
 #include "proto/restore.pb.h"

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <deque>
-#include <string>
 
 #include "daemon/group/streams/decided_entry_cache.h"
 #include "daemon/group/streams/feed_reader.h"
