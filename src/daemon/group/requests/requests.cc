@@ -455,7 +455,8 @@ void Requests::on_core_response(const Response& response) {
         case ResponseKind::no_connections:
             fail(pending, pb::NO_MAJORITY, ASSENT_CAUSE_NO_PEER_CONNECTION,
                  "the write is too large for one corosync message, and the master is not "
-                 "connected to a majority; see 'links' in 'assentctl -g GROUP -o json status'");
+                 "connected to a majority; see 'connections' in 'assentctl -g GROUP -o json "
+                 "status'");
             return;
         case ResponseKind::no_majority:
             if (pending.is_expired) {

@@ -180,6 +180,12 @@ TEST_F(RequestsTest, CapsVeryLongDeadline) {
     EXPECT_EQ(count<event::AbandonRequest>(), 1u);
 }
 
+TEST_F(RequestsTest, RefusalOfLargeWriteNamesTheConnectionsInTheStatus) {
+    request(write());
+    answer(last_event<event::Submit>().token, ResponseKind::no_connections);
+    EXPECT_TRUE(only_reply().reason().contains("see 'connections' in"));
+}
+
 TEST_F(RequestsTest, ReportsBusyWithoutRetrying) {
     request(write());
     answer(last_event<event::Submit>().token, ResponseKind::busy);
