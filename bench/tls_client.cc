@@ -14,8 +14,8 @@ ssize_t check(ssize_t result, const char* operation) {
 }  // namespace
 
 TlsClient::TlsClient(const std::string& pem_file, std::string& output)
-    : credentials_(gnutls::load_client_credentials(pem_file, pem_file, pem_file)),
-      session_(gnutls::create_http2_client(credentials_, nullptr)), transport_{output} {
+    : credentials_(gnutls::load_client_credentials(pem_file)),
+      session_(gnutls::create_http2_client(credentials_)), transport_{output} {
     transport_.attach_to(session_.get());
     continue_handshake();
 }

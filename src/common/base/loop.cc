@@ -84,7 +84,7 @@ void Loop::add_fd(int fd, Priority priority, uint32_t events, FdFn fn) {
     event.data.u64 = id;
     if (::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, fd, &event) != 0)
         throw errno_failure("cannot add a file descriptor to the event loop");
-    watches_.emplace(id, Watch{fd, priority, std::make_shared<FdFn>(std::move(fn))});
+    watches_.emplace(id, Watch{priority, std::make_shared<FdFn>(std::move(fn))});
     watch_id_by_fd_[fd] = id;
 }
 

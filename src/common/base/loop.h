@@ -9,7 +9,7 @@
 // 3. deferred and posted calls;
 // 4. the batch-end hooks, in which the protocol core flushes its output.
 //
-// qb_loop still handles signals, and code that uses libqb can register with qb().
+// qb_loop still handles signals.
 //
 // A process can have only one Loop at a time, because libqb's signal pipe is global. All methods
 // except post() and stop() must be called on the loop's thread. Handlers may add and remove any
@@ -88,13 +88,8 @@ class Loop {
     HookId on_batch_end(Fn fn);
     void remove_hook(HookId id);
 
-    struct qb_loop* qb() {
-        return qb_loop_;
-    }
-
   private:
     struct Watch {
-        int fd;
         Priority priority;
         std::shared_ptr<FdFn> fn;
     };

@@ -46,35 +46,27 @@ inline Certificate parse_certificate(const gnutls_datum_t& data, gnutls_x509_crt
     return certificate;
 }
 
-// Loads a client's PEM files. Without `ca`, the client trusts the system's authorities. Without
-// `certificate`, it is anonymous. Throws Failure.
-inline Credentials load_client_credentials(const std::string& ca, const std::string& certificate,
-                                           const std::string& key) {
+// Loads a PEM file with a client's certificate, its key and its authorities. Throws Failure.
+inline Credentials load_client_credentials(const std::string& path) {
     auto result = create<Credentials>(gnutls_certificate_allocate_credentials);
-    if (ca.empty()) {
-        check(gnutls_certificate_set_x509_system_trust(result.get()),
-              "load the system's certificate authorities");
-    } else {
-        check(gnutls_certificate_set_x509_trust_file(result.get(), ca.c_str(), GNUTLS_X509_FMT_PEM),
-              "load " + ca);
-    }
-    if (!certificate.empty())
-        check(gnutls_certificate_set_x509_key_file(result.get(), certificate.c_str(), key.c_str(),
-                                                   GNUTLS_X509_FMT_PEM),
-              fmt::format("load {} and {}", certificate, key));
+    check(gnutls_certificate_set_x509_trust_file(result.get(), path.c_str(), GNUTLS_X509_FMT_PEM),
+          "load " + path);
+    check(gnutls_certificate_set_x509_key_file(result.get(), path.c_str(), path.c_str(),
+                                               GNUTLS_X509_FMT_PEM),
+          "load " + path);
     return result;
 }
 
-// Returns a non-blocking session that offers HTTP/2 and verifies the server's certificate, and
-// its name unless `host` is null. Both arguments must outlive the session. Throws Failure.
-inline Session create_http2_client(const Credentials& credentials, const char* host) {
+// Returns a non-blocking session that offers HTTP/2 and verifies the server's certificate, but
+// not its name. `credentials` must outlive the session. Throws Failure.
+inline Session create_http2_client(const Credentials& credentials) {
     auto session = create<Session>(gnutls_init, GNUTLS_CLIENT | GNUTLS_NONBLOCK);
     check(gnutls_set_default_priority(session.get()), "select the TLS ciphers");
     check(gnutls_credentials_set(session.get(), GNUTLS_CRD_CERTIFICATE, credentials.get()),
           "use the TLS credentials");
     const gnutls_datum_t protocol = as_datum("h2");
     check(gnutls_alpn_set_protocols(session.get(), &protocol, 1, 0), "offer HTTP/2");
-    gnutls_session_set_verify_cert(session.get(), host, 0);
+    gnutls_session_set_verify_cert(session.get(), nullptr, 0);
     return session;
 }
 

@@ -95,7 +95,7 @@ void Stream::process_input() {
     if (on_input_ && !finishing_)
         on_input_();
     else
-        deliver_all_frames();
+        deliver_frames(SIZE_MAX);
 }
 
 void Stream::finish() {
@@ -170,8 +170,6 @@ void Stream::receive() {
     if (was_waiting_for_input && !channel_->is_waiting_for_input()) write();
     process_input();
 }
-
-void Stream::deliver_all_frames() { deliver_frames(SIZE_MAX); }
 
 bool Stream::deliver_frames(size_t frames) {
     std::string_view frame;

@@ -88,7 +88,6 @@ class Stream : public std::enable_shared_from_this<Stream> {
     bool is_closed() const { return !socket_; }
     // Returns whether the peer closed or reset the connection. Valid once EndedFn is called.
     bool was_closed_by_peer() const { return was_closed_by_peer_; }
-    bool is_paused() const { return paused_; }
     // Returns whether the socket has ever become readable.
     bool has_received_input() const { return has_received_input_; }
     const OutQueue& out() const { return out_; }
@@ -102,7 +101,6 @@ class Stream : public std::enable_shared_from_this<Stream> {
     void handle_events(uint32_t events);
     void receive();
     void schedule_read();
-    void deliver_all_frames();
     void process_input();
     void write();
     void update_events();

@@ -208,10 +208,7 @@ bool Tls::flush() {
         const ssize_t n = ::send(fd_, output_.data() + output_offset_,
                                  output_.size() - output_offset_, MSG_DONTWAIT | MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR) continue;
-        if (n < 0) {
-            if (errno == EWOULDBLOCK) errno = EAGAIN;
-            return false;
-        }
+        if (n < 0) return false;
         output_offset_ += size_t(n);
     }
     output_.clear();
