@@ -16,6 +16,8 @@ int64_t read_us(clockid_t id) {
 
 int64_t raw_now_us() { return read_us(CLOCK_MONOTONIC_RAW); }
 
+int64_t monotonic_us() { return read_us(CLOCK_MONOTONIC); }
+
 int64_t boot_now_us() { return read_us(CLOCK_BOOTTIME); }
 
 int64_t wall_now_ms() { return read_us(CLOCK_REALTIME) / 1000; }

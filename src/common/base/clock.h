@@ -11,6 +11,9 @@ namespace assent {
 // Returns CLOCK_MONOTONIC_RAW in microseconds.
 int64_t raw_now_us();
 
+// Returns CLOCK_MONOTONIC in microseconds.
+int64_t monotonic_us();
+
 // Returns CLOCK_BOOTTIME in microseconds. Use it for deadlines that must also expire while the host
 // is suspended.
 int64_t boot_now_us();

@@ -24,32 +24,8 @@ enum class ExitCode : int {
     timed_out = 124,
 };
 
-// Converts the code of a reply into an exit code. Unrecognized values become `error`.
-constexpr ExitCode to_exit_code(int number) {
-    switch (static_cast<ExitCode>(number)) {
-        case ExitCode::done:
-        case ExitCode::error:
-        case ExitCode::usage:
-        case ExitCode::bad_data:
-        case ExitCode::unreachable:
-        case ExitCode::busy:
-        case ExitCode::not_permitted:
-        case ExitCode::bad_configuration:
-        case ExitCode::no_such_key:
-        case ExitCode::no_majority:
-        case ExitCode::needs_force:
-        case ExitCode::compare_failed:
-        case ExitCode::cancelled:
-        case ExitCode::unknown:
-        case ExitCode::not_acknowledged:
-        case ExitCode::no_master:
-        case ExitCode::timed_out: return static_cast<ExitCode>(number);
-    }
-    return ExitCode::error;
-}
-
-// Returns the short description that starts an error message, such as "no master".
-constexpr const char* describe_exit_code(ExitCode code) {
+// Returns the description of `code`, or null if it is not one of the enumerators.
+constexpr const char* find_exit_code_description(ExitCode code) {
     switch (code) {
         case ExitCode::done: return "done";
         case ExitCode::error: return "failed";
@@ -69,7 +45,17 @@ constexpr const char* describe_exit_code(ExitCode code) {
         case ExitCode::no_master: return "no master";
         case ExitCode::timed_out: return "timed out";
     }
-    return "failed";
+    return nullptr;
+}
+
+// Converts the code of a reply into an exit code. Unrecognized values become `error`.
+constexpr ExitCode to_exit_code(int number) {
+    return find_exit_code_description(ExitCode(number)) ? ExitCode(number) : ExitCode::error;
+}
+
+// Returns the short description that starts an error message, such as "no master".
+constexpr const char* describe_exit_code(ExitCode code) {
+    return find_exit_code_description(to_exit_code(int(code)));
 }
 
 }  // namespace assent

@@ -10,6 +10,7 @@
 #include <cstring>
 #include <ctime>
 
+#include "common/base/clock.h"
 #include "common/base/failure.h"
 
 namespace assent {
@@ -21,20 +22,14 @@ constexpr size_t kMaxEventsPerBatch = 1024;
 // zero delay from starving the file descriptors.
 constexpr size_t kMaxTimersPerBatch = 1024;
 
-// The loop uses CLOCK_MONOTONIC, because timerfd does not support CLOCK_MONOTONIC_RAW. Timer delays
-// are short, so NTP slewing has a negligible effect on them.
-int64_t monotonic_us() {
-    timespec now{};
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return int64_t(now.tv_sec) * 1'000'000 + now.tv_nsec / 1000;
-}
-
 Failure errno_failure(const char* message) {
     return Failure(fmt::format("{}: {}", message, std::strerror(errno)));
 }
 
 }  // namespace
 
+// The loop uses CLOCK_MONOTONIC, because timerfd does not support CLOCK_MONOTONIC_RAW. Timer delays
+// are short, so NTP slewing has a negligible effect on them.
 Loop::Loop()
     : epoll_(::epoll_create1(EPOLL_CLOEXEC)),
       timer_fd_(::timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC)) {

@@ -9,8 +9,10 @@
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 
 #include "common/base/crc32c.h"
+#include "common/base/directory.h"
 
 namespace assent {
 
@@ -27,12 +29,6 @@ bool write_all(int fd, std::string_view bytes, uint64_t offset) {
         offset += uint64_t(length);
     }
     return true;
-}
-
-std::string parent_directory(const std::string& path) {
-    const size_t slash = path.rfind('/');
-    if (slash == std::string::npos) return ".";
-    return slash == 0 ? "/" : path.substr(0, slash);
 }
 
 Result<std::string> read_at(int fd, uint64_t offset, size_t size) {
@@ -98,7 +94,7 @@ Result<void> SnapshotWriter::finish(uint64_t cluster_high, uint64_t cluster_low,
     if (::rename(temporary_path_.c_str(), path_.c_str()) != 0)
         return Error{describe_error("cannot rename")};
     is_renamed_ = true;
-    const Fd directory(::open(parent_directory(path_).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    const Fd directory = open_directory(std::filesystem::path(path_).replace_filename("."));
     if (!directory || ::fsync(directory.get()) != 0)
         return Error{
             fmt::format("cannot sync the directory of {}: {}", path_, std::strerror(errno))};

@@ -106,8 +106,7 @@ Listener::Listener(Loop& loop, const std::string& path, const std::string& group
     : loop_(loop), on_accept_(std::move(on_accept)), path_(path), group_(find_group(path, group)) {
     fd_ = create_unix_socket();
     register_with_loop();
-    check_timer_ = loop_.timer_once(until_next_tick_us(kSocketCheckIntervalUs),
-                                    [this] { check_socket_file(); });
+    check_socket_file();
 }
 
 Fd Listener::create_unix_socket() {

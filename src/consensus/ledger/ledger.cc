@@ -11,6 +11,7 @@
 #include <mutex>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/event_fd.h"
 #include "common/base/worker.h"
 #include "consensus/core/text.h"
@@ -19,12 +20,6 @@
 
 namespace assent::ledger {
 namespace {
-
-int64_t monotonic_us() {
-    // libstdc++'s steady_clock is CLOCK_MONOTONIC.
-    const auto elapsed = std::chrono::steady_clock::now().time_since_epoch();
-    return std::chrono::duration_cast<std::chrono::microseconds>(elapsed).count();
-}
 
 class ThreadedLedger : public Ledger {
   public:
