@@ -22,20 +22,20 @@ void ChunkEncoder::start_oldest() {
         bounds.last_revision <= store.revision())
         source = &store.events();
     if (source) encode = prepare_chunk(store, *source, request.selection, bounds);
-    const auto result = std::make_shared<std::shared_ptr<const WatchChunk>>();
-    worker_.submit(
-        [result, encode = std::move(encode)] {
+    worker_.compute(
+        [encode = std::move(encode)]() -> std::shared_ptr<const WatchChunk> {
             try {
-                if (encode) *result = std::make_shared<const WatchChunk>(encode());
+                if (encode) return std::make_shared<const WatchChunk>(encode());
             } catch (const Failure&) {
                 // The replica reports the error of the disk and exits.
             }
+            return nullptr;
         },
-        [this, result] {
+        [this](const std::shared_ptr<const WatchChunk>& chunk) {
             const auto finished = waiters_.extract(queue_.front());
             queue_.pop_front();
             if (!queue_.empty()) start_oldest();
-            for (const DoneFn& done : finished.mapped()) done(*result);
+            for (const DoneFn& done : finished.mapped()) done(chunk);
         });
 }
 

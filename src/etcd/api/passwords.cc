@@ -117,16 +117,15 @@ void Passwords::start_next_job() {
             job.done(job.setting);
             continue;
         }
-        const auto hash = std::make_shared<std::string>();
-        worker_.submit([hash, password = job.password,
-                        setting = job.setting] { *hash = run_bcrypt(password, setting); },
-                       [this, hash, job] {
-                           if (matches_.size() >= kMaxKnownMatches) matches_.clear();
-                           if (are_equal_secrets(*hash, job.setting))
-                               matches_[*hash] = make_fingerprint(job);
-                           job.done(*hash);
-                           start_next_job();
-                       });
+        worker_.compute([password = job.password,
+                         setting = job.setting] { return run_bcrypt(password, setting); },
+                        [this, job](const std::string& hash) {
+                            if (matches_.size() >= kMaxKnownMatches) matches_.clear();
+                            if (are_equal_secrets(hash, job.setting))
+                                matches_[hash] = make_fingerprint(job);
+                            job.done(hash);
+                            start_next_job();
+                        });
     }
 }
 

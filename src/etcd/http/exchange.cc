@@ -206,17 +206,16 @@ void Exchange::convert_request_on_worker(std::string_view json) {
         return cancel(kTooManyRequests);
     reserved_input_bytes_ += json.size();
     is_converting_request_ = true;
-    const auto result = std::make_shared<Converted>();
-    context_.worker.submit(
-        [result, route = route_, text = std::string(json), limits = context_.options.limits] {
-            *result = decode_json_request(*route, text, limits);
+    context_.worker.compute(
+        [route = route_, text = std::string(json), limits = context_.options.limits] {
+            return decode_json_request(*route, text, limits);
         },
-        [result, size = json.size(), self = shared_from_this()] {
+        [size = json.size(), self = shared_from_this()](const Converted& request) {
             self->is_converting_request_ = false;
             if (!self->is_open()) return;
             self->reserved_input_bytes_ -= size;
             self->connection_->release_input(size);
-            self->deliver_converted(*result);
+            self->deliver_converted(request);
             self->process_input();
         });
 }
@@ -352,17 +351,16 @@ void Exchange::convert_response_on_worker(std::string response) {
     ++converting_responses_;
     converting_response_bytes_ += size;
     connection_->hold_output(size);
-    const auto result = std::make_shared<Converted>();
-    context_.worker.submit(
-        [result, route = route_, binary = std::move(response)] {
-            *result = encode_json_response(*route, binary);
+    context_.worker.compute(
+        [route = route_, binary = std::move(response)] {
+            return encode_json_response(*route, binary);
         },
-        [result, size, self = shared_from_this()] {
+        [size, self = shared_from_this()](Converted json) {
             if (!self->connection_) return;
             --self->converting_responses_;
             self->converting_response_bytes_ -= size;
             self->connection_->release_output(size);
-            self->write_json(std::move(*result));
+            self->write_json(std::move(json));
             if (self->connection_ && self->final_status_ && self->converting_responses_ == 0) {
                 self->complete_response();
             }

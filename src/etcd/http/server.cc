@@ -177,29 +177,26 @@ void Server::Impl::schedule_tls_reload() {
 }
 
 void Server::Impl::reload_tls() {
-    struct Reload {
-        std::shared_ptr<const TlsCredentials> credentials;
-        std::string error;
-    };
-    const auto reload = std::make_shared<Reload>();
-    context_.worker.submit(
-        [reload, files = tls_files_, current = credentials_] {
+    // The pointer is null if the files are unchanged.
+    using Reloaded = Result<std::shared_ptr<const TlsCredentials>>;
+    context_.worker.compute(
+        [files = tls_files_, current = credentials_]() -> Reloaded {
             try {
                 TlsPem pem = read_tls_files(files);
-                if (pem == current->pem()) return;
-                reload->credentials = load_tls_credentials(files, std::move(pem));
+                return pem == current->pem() ? nullptr
+                                             : load_tls_credentials(files, std::move(pem));
             } catch (const Failure& failure) {
-                reload->error = failure.what();
+                return Error{failure.what()};
             }
         },
-        [this, reload] {
-            if (reload->credentials) {
-                credentials_ = reload->credentials;
+        [this](const Reloaded& reloaded) {
+            if (reloaded && *reloaded) {
+                credentials_ = *reloaded;
                 ASSENT_NOTICE("reloaded the TLS files; new connections use them");
-            } else if (!reload->error.empty() && reload->error != reload_error_) {
-                ASSENT_ERROR("keeping the previous TLS files: {}", reload->error);
+            } else if (!reloaded && reloaded.error() != reload_error_) {
+                ASSENT_ERROR("keeping the previous TLS files: {}", reloaded.error());
             }
-            reload_error_ = reload->error;
+            reload_error_ = reloaded ? "" : reloaded.error();
             schedule_tls_reload();
         });
 }

@@ -3,7 +3,8 @@
 #include <signal.h>
 
 #include <charconv>
-#include <future>
+#include <condition_variable>
+#include <thread>
 
 #include "client/services/local_settings.h"
 #include "common/base/log.h"
@@ -83,13 +84,12 @@ TlsFiles select_tls_files(const Config& config) {
 void keep_access_rules_current(Loop& loop, Worker& worker, const Config& config, AccessRules& rules,
                                const std::function<void()>& apply) {
     loop.timer_once(kReloadIntervalUs, [&] {
-        const auto fetched = std::make_shared<std::optional<AccessRules>>();
-        worker.submit([&config, fetched] { *fetched = fetch_access_rules(config); },
-                      [&, fetched] {
-                          if (*fetched) rules = std::move(**fetched);
-                          apply();
-                          keep_access_rules_current(loop, worker, config, rules, apply);
-                      });
+        worker.compute([&config] { return fetch_access_rules(config); },
+                       [&](std::optional<AccessRules> fetched) {
+                           if (fetched) rules = std::move(*fetched);
+                           apply();
+                           keep_access_rules_current(loop, worker, config, rules, apply);
+                       });
     });
 }
 
@@ -114,25 +114,18 @@ void keep_urls_announced(Loop& loop, AttachedReplica& replica, const Config& con
                   [check_again](const Status&, pb::CommandResult&) { check_again(); });
 }
 
-// Keeps systemd from timing out the start of the service during the object's lifetime.
-class StartTimeoutExtension {
-  public:
-    StartTimeoutExtension() {
-        const ScopedSignalBlock blocked_signals;
-        thread_ = std::thread([finished = finished_.get_future()] {
-            while (finished.wait_for(std::chrono::seconds(2)) == std::future_status::timeout)
-                notify_service_manager("EXTEND_TIMEOUT_USEC=30000000");
-        });
-    }
-    ~StartTimeoutExtension() {
-        finished_.set_value();
-        thread_.join();
-    }
-
-  private:
-    std::promise<void> finished_;
-    std::thread thread_;
-};
+// Keeps systemd from timing out the start of the service until the result is destroyed.
+std::jthread extend_start_timeout() {
+    const ScopedSignalBlock blocked_signals;
+    return std::jthread([](const std::stop_token& stop) {
+        std::mutex mutex;
+        std::unique_lock lock(mutex);
+        std::condition_variable_any sleep;
+        while (!sleep.wait_for(lock, stop, std::chrono::seconds(2),
+                               [&] { return stop.stop_requested(); }))
+            notify_service_manager("EXTEND_TIMEOUT_USEC=30000000");
+    });
+}
 
 std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
                                               AttachedReplica::FatalFn on_fatal) {
@@ -146,7 +139,7 @@ std::unique_ptr<AttachedReplica> load_replica(Loop& loop, const Config& config,
     options.history_retention_s = config.history_retention_s;
     // A restart in the middle of a long replay would only make the replay start again.
     options.on_progress = [] { notify_service_manager("WATCHDOG=1"); };
-    const StartTimeoutExtension extension;
+    const std::jthread extension = extend_start_timeout();
     return AttachedReplica::create(loop, options, std::move(on_fatal));
 }
 

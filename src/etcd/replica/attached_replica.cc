@@ -411,24 +411,21 @@ void LedgerReplica::complete_call(uint64_t serial, const Status& status, pb::Com
                                   MissingValues& missing) {
     if (status == kPostponed) request_sender_.schedule();
     if (missing.targets.empty()) return batcher_.complete_call(serial, status, result);
-    struct Completion {
-        pb::CommandResult result;
-        Status status;
-    };
-    const auto completion = std::make_shared<Completion>();
+    const auto complete = std::make_shared<pb::CommandResult>();
     // Swapping keeps the addresses of the strings to which `missing` points.
-    completion->result.Swap(&result);
-    result_worker_.submit(
-        [completion, missing = std::move(missing)] {
+    complete->Swap(&result);
+    result_worker_.compute(
+        [complete, missing = std::move(missing)] {
             try {
                 missing.read();
+                return Status{};
             } catch (const Failure&) {
                 // The write has taken effect. The next tick reports the error and exits.
-                completion->status = kTimedOut;
+                return kTimedOut;
             }
         },
-        [this, serial, completion] {
-            batcher_.complete_call(serial, completion->status, completion->result);
+        [this, serial, complete](const Status& outcome) {
+            batcher_.complete_call(serial, outcome, *complete);
         });
 }
 

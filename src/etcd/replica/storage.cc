@@ -119,50 +119,44 @@ void Storage::save_and_close(StateMachine& machine) {
 // ---- Snapshots
 
 void Storage::save_snapshot(FrozenStore store, int fd, DoneFn done) {
-    const auto result = std::make_shared<Result<void>>();
-    snapshot_worker_.submit(
-        [store = std::move(store), fd, result] {
-            *result = capture_error([&] { write_snapshot(fd, store.make_image()); });
+    snapshot_worker_.compute(
+        [store = std::move(store), fd] {
+            return capture_error([&] { write_snapshot(fd, store.make_image()); });
         },
-        [result, done = std::move(done)] { done(*result); });
+        std::move(done));
 }
 
 void Storage::load_snapshot(int fd, uint64_t length, const Position& position, LoadedFn done) {
-    struct Load {
-        std::unique_ptr<StateMachine> machine;
-        Result<void> result;
-    };
-    const auto load = std::make_shared<Load>();
+    using Loaded = Result<std::unique_ptr<StateMachine>>;
     ++loads_in_progress_;
-    database_worker_->submit(
-        [this, fd, length, position, load] {
-            load->result = capture_error([&] {
+    database_worker_->compute(
+        [this, fd, length, position]() -> Loaded {
+            try {
                 // The store validates the image before it replaces the state of the database.
                 const StoreImage image = database_.stage_snapshot(fd, length);
                 auto machine = std::make_unique<StateMachine>(image, position);
                 database_.commit_snapshot(image, position);
-                load->machine = std::move(machine);
-            });
+                return machine;
+            } catch (const std::exception& error) {
+                return Error{error.what()};
+            }
         },
-        [this, position, load, done = std::move(done)] {
+        [this, position, done = std::move(done)](Loaded machine) {
             --loads_in_progress_;
-            if (!load->result) return done(load->result.failure());
-            queued_position_ = durable_position_ = position;
-            done(std::move(load->machine));
+            if (machine) queued_position_ = durable_position_ = position;
+            done(std::move(machine));
         });
 }
 
 void Storage::test_snapshot(int fd, uint64_t length, DoneFn done) {
-    const auto result = std::make_shared<Result<void>>();
     ++loads_in_progress_;
-    database_worker_->submit(
-        [this, fd, length, result] {
-            *result =
-                capture_error([&] { StateMachine(database_.stage_snapshot(fd, length), {}); });
+    database_worker_->compute(
+        [this, fd, length] {
+            return capture_error([&] { StateMachine(database_.stage_snapshot(fd, length), {}); });
         },
-        [this, result, done = std::move(done)] {
+        [this, done = std::move(done)](const Result<void>& result) {
             --loads_in_progress_;
-            done(*result);
+            done(result);
         });
 }
 
@@ -178,21 +172,20 @@ void Storage::run_due_tasks(int64_t now_us) {
     if (upkeep_worker_.pending() > 0) return;
     if (now_us >= next_usage_check_us_) {
         next_usage_check_us_ = now_us + kUsageCheckIntervalUs;
-        const auto bytes = std::make_shared<uint64_t>();
-        upkeep_worker_.submit([this, bytes] { *bytes = database_.measure_disk_bytes(); },
-                              [this, bytes] { statistics_.disk_bytes = *bytes; });
+        upkeep_worker_.compute([this] { return database_.measure_disk_bytes(); },
+                               [this](uint64_t bytes) { statistics_.disk_bytes = bytes; });
     } else if (now_us >= next_verification_us_) {
-        const auto next_id = std::make_shared<uint64_t>(next_verified_id_);
-        upkeep_worker_.submit(
-            [this, next_id] {
+        upkeep_worker_.compute(
+            [this, next_id = next_verified_id_]() mutable {
                 // The owner learns of errors through failure().
                 (void)capture_error(
-                    [&] { *next_id = database_.verify_values(*next_id, kVerificationStepBytes); });
+                    [&] { next_id = database_.verify_values(next_id, kVerificationStepBytes); });
+                return next_id;
             },
-            [this, next_id, now_us] {
-                next_verified_id_ = *next_id;
+            [this, now_us](uint64_t next_id) {
+                next_verified_id_ = next_id;
                 next_verification_us_ =
-                    now_us + (*next_id ? kVerificationStepUs : kVerificationPauseUs);
+                    now_us + (next_id ? kVerificationStepUs : kVerificationPauseUs);
             });
     }
 }
@@ -203,27 +196,22 @@ void Storage::defragment(DoneFn done) {
 }
 
 void Storage::start_defragmenting() {
-    struct Run {
-        Result<void> result;
-        uint64_t disk_bytes = 0;
-    };
-    const auto run = std::make_shared<Run>();
     is_defragmenting_ = true;
-    upkeep_worker_.submit(
-        [this, run] {
-            run->result = capture_error([this] {
+    upkeep_worker_.compute(
+        [this] {
+            const Result<void> outcome = capture_error([this] {
                 if (const Result<void> result = database_.defragment(); !result)
                     throw Failure("cannot defragment the database: " + result.error());
             });
-            run->disk_bytes = database_.measure_disk_bytes();
+            return std::pair(outcome, database_.measure_disk_bytes());
         },
-        [this, run, requests = std::exchange(defragmentation_requests_, {})] {
+        [this, requests = std::exchange(defragmentation_requests_, {})](const auto& run) {
+            const auto& [outcome, disk_bytes] = run;
             is_defragmenting_ = false;
-            statistics_.disk_bytes = run->disk_bytes;
-            if (run->result)
-                ASSENT_INFO("defragmented the database to {} MiB", run->disk_bytes >> 20);
+            statistics_.disk_bytes = disk_bytes;
+            if (outcome) ASSENT_INFO("defragmented the database to {} MiB", disk_bytes >> 20);
             if (!defragmentation_requests_.empty()) start_defragmenting();
-            for (const DoneFn& done : requests) done(run->result);
+            for (const DoneFn& done : requests) done(outcome);
         });
 }
 
