@@ -47,16 +47,6 @@ void ServerContext::log_refusal(const std::string& origin, std::string_view reas
     if (refusal_log.allows(now_us)) ASSENT_WARNING("refused a request from {}: {}", origin, reason);
 }
 
-void ServerContext::request_batch_end() {
-    if (std::exchange(*is_batch_end_requested, true)) return;
-    loop.defer([is_requested = is_batch_end_requested] { *is_requested = false; });
-}
-
-void ServerContext::renew_batch_budgets() {
-    batch_read_bytes = 0;
-    batch_handshake_steps = 0;
-}
-
 Connection::Connection(ServerContext& context, Fd socket,
                        std::shared_ptr<const TlsCredentials> credentials, bool is_monitor)
     : context_(context), socket_(std::move(socket)),

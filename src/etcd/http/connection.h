@@ -13,8 +13,9 @@
 #include "common/base/fd.h"
 #include "common/base/loop.h"
 #include "etcd/http/tls.h"
-#include "etcd/rpc/call.h"
+#include "etcd/rpc/call_statistics.h"
 #include "etcd/rpc/worker.h"
+#include "etcd/store/validation.h"
 
 namespace assent::etcd {
 
@@ -38,6 +39,12 @@ class LogThrottle {
     int64_t next_us_ = 0;
 };
 
+struct ServerOptions {
+    RequestLimits limits;
+    // The server updates these counters.
+    std::shared_ptr<CallStatistics> statistics = std::make_shared<CallStatistics>();
+};
+
 // The state that the connections of a server share.
 struct ServerContext {
     ServerContext(Loop& event_loop, Service& call_service, ServerOptions server_options);
@@ -45,8 +52,7 @@ struct ServerContext {
     // Logs a refusal, unless another one has been logged recently.
     void log_refusal(const std::string& origin, std::string_view reason);
     // Ensures that the loop's batch-end hooks run again, even if this is called from one of them.
-    void request_batch_end();
-    void renew_batch_budgets();
+    void request_batch_end() { batch_end_request.schedule(); }
 
     Loop& loop;
     Service& service;
@@ -67,7 +73,7 @@ struct ServerContext {
     LogThrottle eviction_log;
     LogThrottle tls_log;
     LogThrottle refusal_log;
-    const std::shared_ptr<bool> is_batch_end_requested = std::make_shared<bool>(false);
+    DeferredCall batch_end_request{loop, [] {}};
     Worker worker;
 };
 

@@ -7,13 +7,10 @@
 
 #include <cerrno>
 #include <system_error>
-#include <unordered_map>
 
 #include "common/base/clock.h"
 #include "common/base/failure.h"
 #include "common/base/log.h"
-#include "etcd/http/connection.h"
-#include "etcd/http/tls.h"
 
 namespace assent::etcd {
 namespace {
@@ -36,47 +33,7 @@ void tune_client_socket(int socket) {
 
 }  // namespace
 
-class Server::Impl {
-  public:
-    Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options);
-    ~Impl();
-
-    void listen(Fd socket, Transport transport);
-    void adopt(Fd socket, Transport transport);
-    size_t connection_count() const { return connections_.size(); }
-
-  private:
-    struct Listener {
-        Fd socket;
-        Transport transport = Transport::plain;
-        Loop::TimerId pause_timer = 0;
-    };
-
-    void watch_listener(Listener& listener);
-    void accept_connections(Listener& listener);
-    void pause_listener(Listener& listener, const std::string& reason);
-    void finish_batch();
-    void check_deadlines();
-    void schedule_tls_reload();
-    void reload_tls();
-
-    Loop& loop_;
-    const TlsFiles tls_files_;
-    std::shared_ptr<const TlsCredentials> credentials_;
-    // The reason why the last reload failed, so that it is logged only once.
-    std::string reload_error_;
-    ServerContext context_;
-    std::list<Listener> listeners_;
-    std::unordered_map<Connection*, std::unique_ptr<Connection>> connections_;
-    std::vector<Connection*> flushing_;
-    bool was_serving_ = true;
-    LogThrottle accept_log_;
-    Loop::HookId hook_ = 0;
-    Loop::TimerId deadline_timer_ = 0;
-    Loop::TimerId reload_timer_ = 0;
-};
-
-Server::Impl::Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
+Server::Server(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
     : loop_(loop), tls_files_(tls), context_(loop, service, std::move(options)) {
     if (!tls.certificate.empty()) {
         credentials_ = load_tls_credentials(tls, read_tls_files(tls));
@@ -86,7 +43,7 @@ Server::Impl::Impl(Loop& loop, Service& service, const TlsFiles& tls, ServerOpti
     check_deadlines();
 }
 
-Server::Impl::~Impl() {
+Server::~Server() {
     loop_.remove_hook(hook_);
     loop_.cancel(deadline_timer_);
     loop_.cancel(reload_timer_);
@@ -100,7 +57,7 @@ Server::Impl::~Impl() {
     connections_.clear();
 }
 
-void Server::Impl::listen(Fd socket, Transport transport) {
+void Server::listen(Fd socket, Transport transport) {
     if (transport == Transport::tls && !credentials_) {
         throw Failure("cannot listen with TLS without a certificate; configure one", kExitConfig);
     }
@@ -108,7 +65,7 @@ void Server::Impl::listen(Fd socket, Transport transport) {
     watch_listener(listeners_.emplace_back(Listener{std::move(socket), transport, 0}));
 }
 
-void Server::Impl::watch_listener(Listener& listener) {
+void Server::watch_listener(Listener& listener) {
     try {
         loop_.add_fd(listener.socket.get(), Priority::low, EPOLLIN,
                      [this, &listener](uint32_t) { accept_connections(listener); });
@@ -117,7 +74,7 @@ void Server::Impl::watch_listener(Listener& listener) {
     }
 }
 
-void Server::Impl::accept_connections(Listener& listener) {
+void Server::accept_connections(Listener& listener) {
     for (int i = 0; i < kAcceptsPerBatch; ++i) {
         Fd socket(accept4(listener.socket.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
         if (!socket) {
@@ -132,7 +89,7 @@ void Server::Impl::accept_connections(Listener& listener) {
     }
 }
 
-void Server::Impl::pause_listener(Listener& listener, const std::string& reason) {
+void Server::pause_listener(Listener& listener, const std::string& reason) {
     if (accept_log_.allows(context_.now_us)) {
         ASSENT_WARNING("cannot accept a connection: {}; check the limit on open files", reason);
     }
@@ -141,7 +98,7 @@ void Server::Impl::pause_listener(Listener& listener, const std::string& reason)
         loop_.timer_once(kAcceptPauseUs, [this, &listener] { watch_listener(listener); });
 }
 
-void Server::Impl::adopt(Fd socket, Transport transport) {
+void Server::adopt(Fd socket, Transport transport) {
     context_.now_us = raw_now_us();
     tune_client_socket(socket.get());
     auto connection =
@@ -152,8 +109,8 @@ void Server::Impl::adopt(Fd socket, Transport transport) {
     connections_.emplace(key, std::move(connection));
 }
 
-void Server::Impl::finish_batch() {
-    context_.renew_batch_budgets();
+void Server::finish_batch() {
+    context_.batch_read_bytes = context_.batch_handshake_steps = 0;
     const bool is_serving = context_.service.is_serving();
     if (std::exchange(was_serving_, is_serving) && !is_serving) {
         for (const auto& entry : connections_) entry.second->close_if_carrying_calls();
@@ -166,17 +123,17 @@ void Server::Impl::finish_batch() {
     flushing_.clear();
 }
 
-void Server::Impl::check_deadlines() {
+void Server::check_deadlines() {
     context_.now_us = raw_now_us();
     for (const auto& entry : connections_) entry.second->check_deadlines();
     deadline_timer_ = loop_.timer_once(kDeadlineCheckIntervalUs, [this] { check_deadlines(); });
 }
 
-void Server::Impl::schedule_tls_reload() {
+void Server::schedule_tls_reload() {
     reload_timer_ = loop_.timer_once(kTlsReloadIntervalUs, [this] { reload_tls(); });
 }
 
-void Server::Impl::reload_tls() {
+void Server::reload_tls() {
     // The pointer is null if the files are unchanged.
     using Reloaded = Result<std::shared_ptr<const TlsCredentials>>;
     context_.worker.compute(
@@ -200,16 +157,5 @@ void Server::Impl::reload_tls() {
             schedule_tls_reload();
         });
 }
-
-Server::Server(Loop& loop, Service& service, const TlsFiles& tls, ServerOptions options)
-    : impl_(std::make_unique<Impl>(loop, service, tls, std::move(options))) {}
-
-Server::~Server() = default;
-
-void Server::listen(Fd socket, Transport transport) { impl_->listen(std::move(socket), transport); }
-
-void Server::adopt(Fd socket, Transport transport) { impl_->adopt(std::move(socket), transport); }
-
-size_t Server::connection_count() const { return impl_->connection_count(); }
 
 }  // namespace assent::etcd

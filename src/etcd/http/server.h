@@ -1,38 +1,18 @@
 // The network server: gRPC over HTTP/2 and the JSON gateway over HTTP/1.1, on the same ports.
 #pragma once
 
+#include <list>
 #include <memory>
 #include <string>
+#include <unordered_map>
+#include <vector>
 
-#include "common/base/fd.h"
-#include "common/base/loop.h"
-#include "etcd/rpc/call_statistics.h"
-#include "etcd/store/validation.h"
+#include "etcd/http/connection.h"
 
 namespace assent::etcd {
 
-// The paths of PEM files, and the options of TLS. The server reloads the files when they change.
-struct TlsFiles {
-    std::string certificate;
-    std::string key;
-    // The authorities whose client certificates are accepted, or empty for none.
-    std::string client_ca;
-    // The versions of the protocol that clients may use. At least one must be allowed.
-    bool allows_tls_1_2 = true;
-    bool allows_tls_1_3 = true;
-};
-
-// Throws Failure with the exit code kExitConfig if the files cannot be used.
-void check_tls_files(const TlsFiles& files);
-
 // What a listening socket serves. `monitor` is plain HTTP with only the pages.
 enum class Transport { plain, tls, monitor };
-
-struct ServerOptions {
-    RequestLimits limits;
-    // The server updates these counters.
-    std::shared_ptr<CallStatistics> statistics = std::make_shared<CallStatistics>();
-};
 
 // Use a server only on the loop's thread. `loop` and `service` must outlive it.
 class Server {
@@ -45,11 +25,37 @@ class Server {
     void listen(Fd socket, Transport transport);
     // Serves a connected stream socket, as if it had been accepted.
     void adopt(Fd socket, Transport transport);
-    size_t connection_count() const;
+    size_t connection_count() const { return connections_.size(); }
 
   private:
-    class Impl;
-    std::unique_ptr<Impl> impl_;
+    struct Listener {
+        Fd socket;
+        Transport transport = Transport::plain;
+        Loop::TimerId pause_timer = 0;
+    };
+
+    void watch_listener(Listener& listener);
+    void accept_connections(Listener& listener);
+    void pause_listener(Listener& listener, const std::string& reason);
+    void finish_batch();
+    void check_deadlines();
+    void schedule_tls_reload();
+    void reload_tls();
+
+    Loop& loop_;
+    const TlsFiles tls_files_;
+    std::shared_ptr<const TlsCredentials> credentials_;
+    // The reason why the last reload failed, so that it is logged only once.
+    std::string reload_error_;
+    ServerContext context_;
+    std::list<Listener> listeners_;
+    std::unordered_map<Connection*, std::unique_ptr<Connection>> connections_;
+    std::vector<Connection*> flushing_;
+    bool was_serving_ = true;
+    LogThrottle accept_log_;
+    Loop::HookId hook_ = 0;
+    Loop::TimerId deadline_timer_ = 0;
+    Loop::TimerId reload_timer_ = 0;
 };
 
 }  // namespace assent::etcd

@@ -7,9 +7,22 @@
 #include <string_view>
 
 #include "common/net/gnutls_wrappers.h"
-#include "etcd/http/server.h"
 
 namespace assent::etcd {
+
+// The paths of PEM files, and the options of TLS. The server reloads the files when they change.
+struct TlsFiles {
+    std::string certificate;
+    std::string key;
+    // The authorities whose client certificates are accepted, or empty for none.
+    std::string client_ca;
+    // The versions of the protocol that clients may use. At least one must be allowed.
+    bool allows_tls_1_2 = true;
+    bool allows_tls_1_3 = true;
+};
+
+// Throws Failure with the exit code kExitConfig if the files cannot be used.
+void check_tls_files(const TlsFiles& files);
 
 // The contents of TlsFiles.
 struct TlsPem {
