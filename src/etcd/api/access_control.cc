@@ -1,17 +1,14 @@
 #include "etcd/api/access_control.h"
 
-#include <sodium.h>
-
 #include <algorithm>
 
 #include "common/base/base64.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "etcd/api/passwords.h"
 
 namespace assent::etcd {
 namespace {
-
-constexpr int64_t kRefusalLogIntervalUs = 10'000'000;
 
 Status make_denial(const std::string& reason) {
     return {Code::permission_denied,
@@ -23,20 +20,13 @@ const pb::AuthUser* find_token_owner(const AuthTable& auth, std::string_view tok
     const std::optional<std::string> name = decode_base64(token.substr(0, token.find('.')));
     const pb::AuthUser* user = name ? auth.find_user(*name) : nullptr;
     if (!user || user->password_hash().empty()) return nullptr;
-    const std::string expected = make_token(*user);
-    const bool is_equal = expected.size() == token.size() &&
-                          sodium_memcmp(expected.data(), token.data(), token.size()) == 0;
-    return is_equal ? user : nullptr;
+    return are_equal_secrets(make_token(*user), token) ? user : nullptr;
 }
 
 }  // namespace
 
 std::string make_token(const pb::AuthUser& user) {
-    std::string secret(24, '\0');
-    crypto_generichash(reinterpret_cast<unsigned char*>(secret.data()), secret.size(),
-                       reinterpret_cast<const unsigned char*>(user.token_key().data()),
-                       user.token_key().size(), nullptr, 0);
-    return encode_base64(user.name()) + "." + encode_base64(secret);
+    return encode_base64(user.name()) + "." + encode_base64(hash_secret(user.token_key(), 24));
 }
 
 bool AccessControl::is_in_trusted_network(const Peer& peer) const {
@@ -117,10 +107,7 @@ bool AccessControl::admit(Call& call, const Status& status) {
 
 void AccessControl::note_refusal(const Peer& peer, const Status& status) {
     ++refusal_count_;
-    const int64_t now_us = raw_now_us();
-    int64_t& next_log_us = next_log_us_[status.code];
-    if (now_us < next_log_us) return;
-    next_log_us = now_us + kRefusalLogIntervalUs;
+    if (!refusal_logs_[status.code].allows(raw_now_us())) return;
     std::string client = peer.address;
     if (peer.uid) client += fmt::format(" (uid {})", *peer.uid);
     if (peer.certificate_name)

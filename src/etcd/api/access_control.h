@@ -67,8 +67,7 @@ class AccessControl {
     const Replica& replica_;
     AccessPolicy policy_;
     uint64_t refusal_count_ = 0;
-    // The earliest time at which the next refusal with each code is logged.
-    std::map<Code, int64_t> next_log_us_;
+    std::map<Code, LogThrottle> refusal_logs_;
 };
 
 }  // namespace assent::etcd

@@ -55,7 +55,8 @@ class ReplicaService final : public EtcdService {
     void set_access_policy(AccessPolicy policy) override {
         if (policy == access_.policy()) return;
         access_.set_policy(std::move(policy));
-        recheck_access();
+        watches_.recheck_access();
+        locks_.recheck_access();
     }
 
   private:
@@ -78,8 +79,7 @@ class ReplicaService final : public EtcdService {
 
     void start_unidentified_call(const CallPtr& call, std::string_view request);
     void dispatch_call(const CallPtr& call, std::string_view request, const pb::Caller& caller);
-    Status check_stream_access(const Call& call, KeyRange range, Access access);
-    void recheck_access();
+    Status check_watch_access(const Call& call, KeyRange range);
     void track_master();
     void check_masterless_calls();
     bool lacks_required_leader(const Call& call) const;
@@ -147,9 +147,7 @@ ReplicaService::ReplicaService(Loop& loop, Replica& replica, LocalNode& node,
       watches_(loop, replica,
                {options_.json_timeout_us, options_.grpc_timeout_us,
                 options_.watch_progress_interval_us},
-               [this](const Call& call, std::string_view key, std::string_view range_end) {
-                   return check_stream_access(call, {key, range_end}, Access::read);
-               }),
+               std::bind_front(&ReplicaService::check_watch_access, this)),
       locks_(runner_), auth_(loop, runner_),
       maintenance_(loop, runner_, node, options_.has_configured_urls),
       health_(replica, options_.json_timeout_us), master_(replica.state().master) {
@@ -255,15 +253,10 @@ void ReplicaService::dispatch_call(const CallPtr& call, std::string_view request
     }
 }
 
-Status ReplicaService::check_stream_access(const Call& call, KeyRange range, Access access) {
-    Status status = access_.check_range(call, range, access);
+Status ReplicaService::check_watch_access(const Call& call, KeyRange range) {
+    Status status = access_.check_range(call, range, Access::read);
     if (!status.is_ok()) access_.note_refusal(call.peer(), status);
     return status;
-}
-
-void ReplicaService::recheck_access() {
-    watches_.recheck_access();
-    locks_.recheck_access();
 }
 
 void ReplicaService::track_master() {

@@ -33,10 +33,6 @@ std::string run_bcrypt(const std::string& password, const std::string& setting) 
     return hash ? hash : "";
 }
 
-bool are_equal_secrets(const std::string& a, const std::string& b) {
-    return a.size() == b.size() && sodium_memcmp(a.data(), b.data(), a.size()) == 0;
-}
-
 }  // namespace
 
 bool is_valid_password_hash(const std::string& hash) {
@@ -54,6 +50,18 @@ std::string make_random_key() {
     std::string key(crypto_generichash_KEYBYTES, '\0');
     randombytes_buf(key.data(), key.size());
     return key;
+}
+
+std::string hash_secret(std::string_view secret, size_t size, std::string_view key) {
+    std::string hash(size, '\0');
+    crypto_generichash(reinterpret_cast<unsigned char*>(hash.data()), hash.size(),
+                       reinterpret_cast<const unsigned char*>(secret.data()), secret.size(),
+                       reinterpret_cast<const unsigned char*>(key.data()), key.size());
+    return hash;
+}
+
+bool are_equal_secrets(std::string_view a, std::string_view b) {
+    return a.size() == b.size() && sodium_memcmp(a.data(), b.data(), a.size()) == 0;
 }
 
 Status prepare_imported_users(pb::AuthState& state) {
@@ -86,13 +94,7 @@ void Passwords::check(const CallPtr& call, const pb::AuthUser* user, std::string
 }
 
 std::string Passwords::make_fingerprint(const Job& job) const {
-    std::string fingerprint(crypto_generichash_BYTES, '\0');
-    crypto_generichash(reinterpret_cast<unsigned char*>(fingerprint.data()), fingerprint.size(),
-                       reinterpret_cast<const unsigned char*>(job.password.data()),
-                       job.password.size(),
-                       reinterpret_cast<const unsigned char*>(fingerprint_key_.data()),
-                       fingerprint_key_.size());
-    return fingerprint;
+    return hash_secret(job.password, crypto_generichash_BYTES, fingerprint_key_);
 }
 
 bool Passwords::is_known_match(const Job& job) const {

@@ -17,6 +17,10 @@ bool is_valid_password_hash(const std::string& hash);
 // Returns whether bcrypt uses every byte of the password.
 bool is_hashable_password(const std::string& password);
 std::string make_random_key();
+// Returns a BLAKE2b hash of `size` bytes, which is keyed unless `key` is empty.
+std::string hash_secret(std::string_view secret, size_t size, std::string_view key = {});
+// Compares in constant time.
+bool are_equal_secrets(std::string_view a, std::string_view b);
 // Gives each user a new token key. Fails if a password hash is not acceptable.
 Status prepare_imported_users(pb::AuthState& state);
 

@@ -114,7 +114,7 @@ class WatchService::Impl {
         // After this error, a client resumes its watches on another node.
         for (auto next = streams_.begin(); next != streams_.end();) {
             const StreamPtr stream = *next++;
-            const Status status = check_access_(*stream->call, std::string_view("\0", 1), {});
+            const Status status = check_access_(*stream->call, {std::string_view("\0", 1), {}});
             if (status.code == Code::unavailable) finish(*stream, status);
         }
         const bool was_enabled =
@@ -263,7 +263,7 @@ class WatchService::Impl {
     // token to a stream, but after this error it logs in and resumes.
     void request_login(Stream& stream) {
         if (stream.call->is_json()) return;
-        const Status status = check_access_(*stream.call, std::string_view("\0", 1), {});
+        const Status status = check_access_(*stream.call, {std::string_view("\0", 1), {}});
         const bool lacks_user = status.code == kUserEmpty.code || status.code == kInvalidToken.code;
         // A client with a password may also have a certificate that names no user.
         const auto& name = stream.call->peer().certificate_name;
@@ -367,7 +367,7 @@ class WatchService::Impl {
         } else if (selection.end == selection.first + '\0') {
             end = {};
         }
-        return check_access_(*stream.call, selection.first, end);
+        return check_access_(*stream.call, {selection.first, end});
     }
 
     void start_barrier(Stream& stream) {

@@ -15,8 +15,7 @@ namespace assent::etcd {
 class WatchService {
   public:
     // Returns whether the client of `call` may currently read the range.
-    using CheckAccess =
-        std::function<Status(const Call& call, std::string_view key, std::string_view range_end)>;
+    using CheckAccess = std::function<Status(const Call& call, KeyRange range)>;
 
     struct Options {
         // How long a new watcher may wait for the store to become current.

@@ -26,19 +26,6 @@ inline constexpr size_t kMaxHeadBytes = 16 << 10;
 // The maximum time to wait for a client that has stopped reading a response.
 inline constexpr int64_t kStalledWriteUs = 30'000'000;
 
-// Limits a kind of log message, whose frequency clients control, to one in ten seconds.
-class LogThrottle {
-  public:
-    bool allows(int64_t now_us) {
-        if (now_us < next_us_) return false;
-        next_us_ = now_us + 10'000'000;
-        return true;
-    }
-
-  private:
-    int64_t next_us_ = 0;
-};
-
 struct ServerOptions {
     RequestLimits limits;
     // The server updates these counters.

@@ -4,8 +4,6 @@
 #include <optional>
 #include <utility>
 
-#include "common/base/failure.h"
-
 namespace assent::etcd {
 namespace {
 
@@ -38,12 +36,8 @@ constexpr uint64_t kBoltMagic = 0xed0cdaed, kBoltVersion = 2;
 constexpr uint64_t kMinPageBytes = 512, kWrittenPageBytes = 4096;
 constexpr int kMaxTreeDepth = 64;
 
-void require_of_bolt(bool condition, const char* problem) {
-    if (!condition) throw Failure(problem);
-}
-
 std::string_view slice(std::string_view bytes, uint64_t offset, uint64_t size) {
-    require_of_bolt(offset <= bytes.size() && size <= bytes.size() - offset,
+    require_of_dump(offset <= bytes.size() && size <= bytes.size() - offset,
                     "a structure extends beyond its page or the file");
     return bytes.substr(offset, size);
 }
@@ -69,7 +63,7 @@ uint64_t hash_meta(std::string_view meta) {
 
 std::string_view read_meta(std::string_view file, uint64_t offset) {
     const std::string_view meta = slice(file, offset + kPageHeaderBytes, kMetaBytes);
-    require_of_bolt(get_field(meta, kMetaVersion) == kBoltVersion &&
+    require_of_dump(get_field(meta, kMetaVersion) == kBoltVersion &&
                         get_field(meta, kMetaChecksum) == hash_meta(meta) &&
                         get_field(meta, kMetaPageBytes) >= kMinPageBytes,
                     "a meta page is damaged or has an unknown version");
@@ -86,7 +80,7 @@ struct BoltReader::Walk {
 
 // Both meta pages must be intact, because the older one would silently hide a transaction.
 BoltReader::BoltReader(std::string_view file) {
-    require_of_bolt(file.size() >= kMinPageBytes &&
+    require_of_dump(file.size() >= kMinPageBytes &&
                         get_field(file.substr(kPageHeaderBytes), kMetaMagic) == kBoltMagic,
                     "the file is not a database of etcd");
     std::string_view meta = read_meta(file, 0);
@@ -94,7 +88,7 @@ BoltReader::BoltReader(std::string_view file) {
     const std::string_view second = read_meta(file, page_bytes_);
     if (get_field(second, kMetaTransaction) > get_field(meta, kMetaTransaction)) meta = second;
     const uint64_t page_count = get_field(meta, kMetaPageCount);
-    require_of_bolt(page_count <= file.size() / page_bytes_, "the file is truncated");
+    require_of_dump(page_count <= file.size() / page_bytes_, "the file is truncated");
     pages_ = file.substr(0, page_count * page_bytes_);
     root_bucket_ = meta.substr(kMetaBucketOffset, kBucketHeaderBytes);
 }
@@ -116,13 +110,13 @@ void BoltReader::visit_tree(std::string_view bucket, const Visitor& visit) const
 
 // Returns a page with its overflow pages, and marks them as used.
 std::string_view BoltReader::claim_page(uint64_t id, Walk& walk) const {
-    require_of_bolt(id < walk.is_page_used.size(), "a page is outside the file");
+    require_of_dump(id < walk.is_page_used.size(), "a page is outside the file");
     const std::string_view rest = pages_.substr(id * page_bytes_);
-    require_of_bolt(get_field(rest, kPageId) == id, "a page has the wrong number");
+    require_of_dump(get_field(rest, kPageId) == id, "a page has the wrong number");
     const uint64_t count = get_field(rest, kPageOverflow) + 1;
     const std::string_view page = slice(rest, 0, count * page_bytes_);
     for (uint64_t i = id; i < id + count; ++i) {
-        require_of_bolt(!walk.is_page_used[i], "a page is used twice");
+        require_of_dump(!walk.is_page_used[i], "a page is used twice");
         walk.is_page_used[i] = true;
     }
     return page;
@@ -130,8 +124,8 @@ std::string_view BoltReader::claim_page(uint64_t id, Walk& walk) const {
 
 void BoltReader::visit_page(std::string_view page, int depth, Walk& walk) const {
     const uint64_t type = get_field(page, kPageType);
-    require_of_bolt(type == kBranchPage || type == kLeafPage, "a page has the wrong type");
-    require_of_bolt(depth < kMaxTreeDepth, "a tree is too deep");
+    require_of_dump(type == kBranchPage || type == kLeafPage, "a page has the wrong type");
+    require_of_dump(depth < kMaxTreeDepth, "a tree is too deep");
     const uint64_t elements_end = kPageHeaderBytes + get_field(page, kPageEntries) * kElementBytes;
     uint64_t used_bytes = elements_end;
     for (uint64_t offset = kPageHeaderBytes; offset < elements_end; offset += kElementBytes) {
@@ -143,8 +137,8 @@ void BoltReader::visit_page(std::string_view page, int depth, Walk& walk) const 
         const uint64_t start = offset + get_field(element, kLeafDistance);
         const auto key = slice(page, start, get_field(element, kLeafKeyBytes));
         const auto value = slice(page, start + key.size(), get_field(element, kLeafValueBytes));
-        require_of_bolt(start >= used_bytes, "two entries overlap");
-        require_of_bolt(key > walk.last_key, "the entries are out of order");
+        require_of_dump(start >= used_bytes, "two entries overlap");
+        require_of_dump(key > walk.last_key, "the entries are out of order");
         used_bytes = start + key.size() + value.size();
         walk.last_key = key;
         walk.visit(key, value);

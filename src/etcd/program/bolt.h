@@ -10,7 +10,14 @@
 #include <string_view>
 #include <vector>
 
+#include "common/base/failure.h"
+
 namespace assent::etcd {
+
+// Throws Failure with the message `problem` unless a snapshot meets `condition`.
+inline void require_of_dump(bool condition, const char* problem) {
+    if (!condition) throw Failure(problem);
+}
 
 // Reads an untrusted file, and throws Failure if it is malformed. No byte can belong to two entries
 // of a bucket, so time and memory are linear in the size of the file.

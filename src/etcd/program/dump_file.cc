@@ -9,6 +9,7 @@
 #include <cstring>
 #include <filesystem>
 
+#include "common/base/directory.h"
 #include "common/base/failure.h"
 
 namespace assent::etcd {
@@ -83,8 +84,7 @@ void DumpFile::publish() {
     require(::fsync(file_.get()) == 0, "sync");
     require(::rename(partial_path_.c_str(), path_.c_str()) == 0, "create");
     partial_path_.clear();
-    const Fd directory(
-        ::open(std::filesystem::absolute(path_).parent_path().c_str(), O_RDONLY | O_CLOEXEC));
+    const Fd directory = open_directory(std::filesystem::absolute(path_).parent_path());
     require(directory && ::fsync(directory.get()) == 0, "sync");
 }
 

@@ -21,10 +21,6 @@ constexpr size_t kRevisionBytes = 17;
 constexpr size_t kMaxDumpedMessageBytes = 256 << 20;
 constexpr const char* kCompactionKeys[] = {"finishedCompactRev", "scheduledCompactRev"};
 
-void require_of_dump(bool condition, const char* problem) {
-    if (!condition) throw Failure(problem);
-}
-
 template <typename Message> Message parse_dumped(std::string_view bytes, const char* problem) {
     Message message;
     require_of_dump(bytes.size() <= kMaxDumpedMessageBytes &&

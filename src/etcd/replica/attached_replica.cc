@@ -679,11 +679,12 @@ void LedgerReplica::finish_proposal(const WriteBatcher::Proposal& proposal,
 
 // After a failure, the next tick repeats the request.
 void LedgerReplica::request_barrier() {
-    application_.request_barrier(kBarrierTimeoutUs, [this](const assent_reply_t& reply) {
-        const bool has_succeeded = reply.outcome == ASSENT_ANSWERED;
-        barrier_.finish_request(has_succeeded);
-        if (has_succeeded) request_sender_.schedule();
-    });
+    application_.read(ASSENT_READ_BARRIER, {}, kBarrierTimeoutUs,
+                      [this](const assent_reply_t& reply) {
+                          const bool has_succeeded = reply.outcome == ASSENT_ANSWERED;
+                          barrier_.finish_request(has_succeeded);
+                          if (has_succeeded) request_sender_.schedule();
+                      });
 }
 
 void LedgerReplica::refresh_cluster(std::function<void()> done) {

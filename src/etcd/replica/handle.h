@@ -39,9 +39,6 @@ class DispatchedHandle {
     void write(std::string_view data, int64_t timeout_us, ReplyFn done) {
         submit(assent_write, timeout_us, done, data.data(), data.size());
     }
-    void request_barrier(int64_t timeout_us, ReplyFn done) {
-        submit(assent_read, timeout_us, done, ASSENT_READ_BARRIER, uint64_t(0), nullptr, size_t(0));
-    }
     void read(assent_read_level_t level, std::string_view data, int64_t timeout_us, ReplyFn done) {
         submit(assent_read, timeout_us, done, level, uint64_t(0), data.data(), data.size());
     }

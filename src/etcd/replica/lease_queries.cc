@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "etcd/replica/entries.h"
+#include "etcd/replica/replica.h"
 
 namespace assent::etcd {
 
@@ -46,10 +47,7 @@ bool LeaseQueries::finish_query(Query& query, std::string_view answer) {
 void LeaseQueries::expire_calls(int64_t now_us) {
     // The callbacks run last, because they may add calls.
     std::vector<DoneFn> expired;
-    for (Call& call : queue_) {
-        if (call.deadline_us <= now_us) expired.push_back(std::exchange(call.done, nullptr));
-    }
-    std::erase_if(queue_, [](const Call& call) { return !call.done; });
+    take_expired_requests(queue_, now_us, expired);
     for (const DoneFn& done : expired) done(kTimedOut, {}, 0);
 }
 

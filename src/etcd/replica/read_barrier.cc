@@ -37,13 +37,8 @@ void ReadBarrier::release_readers() {
 void ReadBarrier::expire_readers(int64_t now_us) {
     // The callbacks run last, because they may add readers.
     std::vector<Replica::ReadDone> expired;
-    for (std::vector<Reader>* readers : {&before_request_, &in_request_, &after_request_}) {
-        for (Reader& reader : *readers) {
-            if (reader.deadline_us <= now_us)
-                expired.push_back(std::exchange(reader.done, nullptr));
-        }
-        std::erase_if(*readers, [](const Reader& reader) { return !reader.done; });
-    }
+    for (std::vector<Reader>* readers : {&before_request_, &in_request_, &after_request_})
+        take_expired_requests(*readers, now_us, expired);
     for (const Replica::ReadDone& done : expired) done(kTimedOut);
 }
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <functional>
-#include <string>
+#include <utility>
 
 #include "etcd/store/store.h"
 
@@ -63,5 +63,13 @@ class Replica {
     // Like Store::set_compaction_listener(), but also for the stores of later snapshots.
     virtual void set_compaction_listener(std::function<void(int64_t)> listener) = 0;
 };
+
+// Removes the requests whose `deadline_us` has passed, and appends their `done` to `expired`.
+void take_expired_requests(auto& requests, int64_t now_us, auto& expired) {
+    for (auto& request : requests) {
+        if (request.deadline_us <= now_us) expired.push_back(std::exchange(request.done, nullptr));
+    }
+    std::erase_if(requests, [](const auto& request) { return !request.done; });
+}
 
 }  // namespace assent::etcd

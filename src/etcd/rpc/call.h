@@ -126,6 +126,19 @@ class Call {
 
 using CallPtr = std::shared_ptr<Call>;
 
+// Limits a kind of log message, whose frequency clients control, to one in ten seconds.
+class LogThrottle {
+  public:
+    bool allows(int64_t now_us) {
+        if (now_us < next_us_) return false;
+        next_us_ = now_us + 10'000'000;
+        return true;
+    }
+
+  private:
+    int64_t next_us_ = 0;
+};
+
 // The response to an HTTP request that is not a call, such as /health.
 struct Page {
     int http_status = 200;

@@ -139,8 +139,8 @@ class EtcdWatch : public testing::Test {
         service.emplace(loop, replica,
                         WatchService::Options{kHourUs, kHourUs, progress_interval_us,
                                               stale_after_us, compaction_grace_us, max_stall_us},
-                        [this](const Call&, std::string_view key, std::string_view) {
-                            return key == denied_key ? kPermissionDenied : Status{};
+                        [this](const Call&, KeyRange range) {
+                            return range.first == denied_key ? kPermissionDenied : Status{};
                         });
     }
 
