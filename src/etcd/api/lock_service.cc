@@ -377,8 +377,7 @@ void LockService::dequeue(const WaiterPtr& waiter) {
 
 std::vector<LockService::WaiterPtr> LockService::list_waiters() const {
     std::vector<WaiterPtr> waiters;
-    for (const auto& [prefix, queue] : queues_)
-        waiters.insert(waiters.end(), queue.begin(), queue.end());
+    for (const auto& [prefix, queue] : queues_) waiters.append_range(queue);
     return waiters;
 }
 

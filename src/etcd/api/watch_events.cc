@@ -41,9 +41,7 @@ bool select_events(const std::deque<Event>& source, const WatchSelection& select
     auto [revision, last_revision, max_bytes, compaction] = bounds;
     size_t examined = 0, bytes = 0;
     const auto end = source.end();
-    auto event = std::partition_point(source.begin(), end, [&bounds](const Event& earlier) {
-        return earlier.record->mod_revision < bounds.revision;
-    });
+    auto event = std::ranges::lower_bound(source, bounds.revision, {}, &Event::revision);
     for (; event != end; ++event, ++examined) {
         const Record& record = *event->record;
         if (record.mod_revision > last_revision) break;

@@ -5,6 +5,7 @@
 #include <google/protobuf/util/type_resolver.h>
 #include <google/protobuf/util/type_resolver_util.h>
 
+#include <boost/beast/http/status.hpp>
 #include <nlohmann/json.hpp>
 
 #include "proto/etcd.pb.h"
@@ -176,22 +177,9 @@ int http_status_for(Code code) {
 }
 
 std::string_view http_reason_for(int http_status) {
-    switch (http_status) {
-        case 200: return "OK";
-        case 400: return "Bad Request";
-        case 401: return "Unauthorized";
-        case 403: return "Forbidden";
-        case 404: return "Not Found";
-        case 408: return "Request Timeout";
-        case 409: return "Conflict";
-        case 412: return "Precondition Failed";
-        case 429: return "Too Many Requests";
-        case 500: return "Internal Server Error";
-        case 501: return "Not Implemented";
-        case 503: return "Service Unavailable";
-        case 504: return "Gateway Timeout";
-        default: return "Unknown";
-    }
+    const auto reason =
+        boost::beast::http::obsolete_reason(boost::beast::http::status(http_status));
+    return {reason.data(), reason.size()};
 }
 
 std::string format_json_error(const Status& status) {

@@ -119,8 +119,7 @@ std::vector<Fd> open_listeners(const std::vector<Endpoint>& endpoints, std::vect
     for (Fd& socket : inherited) {
         const std::optional<Endpoint> local = Endpoint::of_socket(socket.get());
         const std::string name = local ? local->to_string() : "an address other than TCP";
-        const auto match = std::find_if(endpoints.begin(), endpoints.end(),
-                                        [&name](const auto& e) { return e.to_string() == name; });
+        const auto match = std::ranges::find(endpoints, name, &Endpoint::to_string);
         if (match != endpoints.end()) {
             ::fcntl(socket.get(), F_SETFL, ::fcntl(socket.get(), F_GETFL) | O_NONBLOCK);
             listeners[size_t(match - endpoints.begin())] = std::move(socket);

@@ -35,10 +35,7 @@ void EventLog::compact(int64_t revision) {
 }
 
 size_t EventLog::find(int64_t revision) const {
-    const auto found =
-        std::partition_point(events_.begin(), events_.end(), [&](const Event& event) {
-            return event.record->mod_revision < revision;
-        });
+    const auto found = std::ranges::lower_bound(events_, revision, {}, &Event::revision);
     return static_cast<size_t>(found - events_.begin());
 }
 

@@ -149,9 +149,7 @@ class Store::State {
 
     void set_member(const pb::Member& member) {
         auto& members = *data.metadata().mutable_members();
-        const auto old = std::find_if(members.begin(), members.end(), [&](const pb::Member& one) {
-            return one.id() == member.id();
-        });
+        const auto old = std::ranges::find(members, member.id(), &pb::Member::id);
         if (old != members.end()) members.erase(old);
         if (member.clienturls_size() > 0) *members.Add() = member;
         std::sort(members.pointer_begin(), members.pointer_end(),
@@ -162,9 +160,7 @@ class Store::State {
     Status add_fragment(const pb::Fragment& fragment, const EntryContext& context, WorkMeter& work,
                         pb::CommandResult* result) {
         auto& fragments = *data.metadata().mutable_fragments();
-        const auto earlier =
-            std::find_if(fragments.begin(), fragments.end(),
-                         [&](const pb::Fragment& one) { return one.id() == fragment.id(); });
+        const auto earlier = std::ranges::find(fragments, fragment.id(), &pb::Fragment::id);
         std::string bytes;
         if (earlier != fragments.end()) {
             bytes = std::move(*earlier->mutable_data());

@@ -33,6 +33,8 @@ struct Event {
     // The version that `record` replaced. It is null if the key did not exist, and for an event at
     // the compacted revision.
     RecordPtr previous;
+
+    int64_t revision() const { return record->mod_revision; }
 };
 
 // Returns the TTL of a lease, limited so that adding it to a time cannot overflow.
