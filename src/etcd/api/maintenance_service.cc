@@ -186,12 +186,9 @@ void MaintenanceService::defragment(const CallPtr& call) {
     ++pending_count_;
     node_.defragment([this, call](const Status& status) {
         --pending_count_;
+        if (!status.is_ok()) return call->finish(status);
         pb::HeaderResponse response;
-        if (status.is_ok()) {
-            runner_.respond(*call, response);
-        } else {
-            call->finish(status);
-        }
+        runner_.respond(*call, response);
     });
 }
 

@@ -3,7 +3,6 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <net/if.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -42,15 +41,7 @@ std::optional<Endpoint> Endpoint::from_address(const std::string& address, uint1
         return endpoint;
     }
     sockaddr_in6& v6 = endpoint.storage_.v6;
-    const size_t percent = address.find('%');
-    if (::inet_pton(AF_INET6, address.substr(0, percent).c_str(), &v6.sin6_addr) != 1)
-        return std::nullopt;
-    if (percent != std::string::npos) {
-        const char* scope = address.c_str() + percent + 1;
-        v6.sin6_scope_id = ::if_nametoindex(scope);
-        if (v6.sin6_scope_id == 0) v6.sin6_scope_id = uint32_t(std::strtoul(scope, nullptr, 10));
-        if (v6.sin6_scope_id == 0) return std::nullopt;
-    }
+    if (::inet_pton(AF_INET6, address.c_str(), &v6.sin6_addr) != 1) return std::nullopt;
     v6.sin6_family = AF_INET6;
     v6.sin6_port = htons(port);
     return endpoint;

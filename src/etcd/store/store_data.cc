@@ -81,18 +81,14 @@ void StoreData::replace_history(RecordPtr record) {
     }
 }
 
-RecordPtr StoreData::store_value(Record record, std::string_view value) {
+void StoreData::stage(Record record, std::string_view value) {
+    record.mod_revision = metadata_.revision() + 1;
+    record.sub_revision = static_cast<uint32_t>(staged_count_++);
     record.value_size = static_cast<uint32_t>(value.size());
     record.value_hash = hash_bytes(value);
     record.id =
         values_->push_newest(value.empty() ? nullptr : std::make_shared<const std::string>(value));
-    return std::make_shared<const Record>(std::move(record));
-}
-
-void StoreData::stage(Record record, std::string_view value) {
-    record.mod_revision = metadata_.revision() + 1;
-    record.sub_revision = static_cast<uint32_t>(staged_count_++);
-    RecordPtr shared = store_value(std::move(record), value);
+    RecordPtr shared = std::make_shared<const Record>(std::move(record));
     RecordPtr previous = keys_.append(shared);
     leases_.move_key(previous.get(), shared.get());
     log_.push_newest({std::move(shared), std::move(previous)});

@@ -59,7 +59,6 @@ class StoreData {
 
   private:
     void load_record(RecordPtr record);
-    RecordPtr store_value(Record record, std::string_view value);
     // Replaces all versions of the record's key.
     void replace_history(RecordPtr record);
     bool has_garbage() const;
