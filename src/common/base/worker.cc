@@ -5,7 +5,6 @@
 #include <deque>
 #include <map>
 #include <set>
-#include <utility>
 
 #include "common/base/failure.h"
 #include "common/base/log.h"

@@ -1,9 +1,7 @@
 // Creates listening sockets and accepts connections from them.
 #include "common/net/listener.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 

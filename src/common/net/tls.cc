@@ -2,7 +2,6 @@
 #include "common/net/tls.h"
 
 #include <fmt/format.h>
-#include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 #include <sys/socket.h>
 

@@ -10,7 +10,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <string_view>
 
 #include "common/net/channel.h"
 #include "common/net/gnutls_wrappers.h"

@@ -1,7 +1,6 @@
 // Reads, validates and stores the settings of a cluster. See proto/settings.proto.
 #pragma once
 
-#include <optional>
 #include <set>
 #include <string>
 

@@ -1,10 +1,7 @@
 // etcd's API on top of a replica.
 #pragma once
 
-#include <functional>
 #include <memory>
-#include <string>
-#include <vector>
 
 #include "common/base/loop.h"
 #include "etcd/api/access_control.h"

@@ -1,7 +1,6 @@
 // HTTP/1.1. A connection handles one request at a time; pipelined requests wait in its input.
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <boost/beast/http/basic_parser.hpp>
 #include <boost/version.hpp>
 #include <cctype>

@@ -12,7 +12,6 @@
 #include "common/base/log.h"
 #include "common/base/service_manager.h"
 #include "common/base/version.h"
-#include "common/settings/document.h"
 #include "common/settings/keys.h"
 #include "etcd/program/migration.h"
 #include "etcd/program/serve.h"

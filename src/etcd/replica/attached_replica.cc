@@ -2,8 +2,6 @@
 
 #include <unistd.h>
 
-#include <cstring>
-
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "etcd/replica/entries.h"
