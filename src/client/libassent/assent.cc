@@ -491,22 +491,16 @@ cs_error_t assent_wait_check(assent_handle_t handle) {
 }
 
 cs_error_t assent_application_detach(assent_handle_t handle) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([](ApplicationRole& role) { return role.detach(); });
-    });
+    return with_application(handle, [](ApplicationRole& role) { return role.detach(); });
 }
 
 cs_error_t assent_accept(assent_handle_t handle, uint64_t token) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([&](ApplicationRole& role) { return role.accept(token); });
-    });
+    return with_application(handle, [&](ApplicationRole& role) { return role.accept(token); });
 }
 
 cs_error_t assent_reject(assent_handle_t handle, uint64_t token, const char* reason) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.reject(token, reason); });
-    });
+    return with_application(handle,
+                            [&](ApplicationRole& role) { return role.reject(token, reason); });
 }
 
 cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durable,
@@ -531,47 +525,38 @@ cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* err
 
 cs_error_t assent_snapshot_saved(assent_handle_t handle, uint64_t snapshot, uint64_t index,
                                  const char* error) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.snapshot_saved(snapshot, index, error); });
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.snapshot_saved(snapshot, index, error);
     });
 }
 
 cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, const char* error) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([&](ApplicationRole& role) {
-            return role.snapshot_loaded(snapshot, error, assent::lib::Clock::now());
-        });
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.snapshot_loaded(snapshot, error, assent::lib::Clock::now());
     });
 }
 
 cs_error_t assent_digest(assent_handle_t handle, uint64_t index, uint64_t value) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.digest(index, value); });
-    });
+    return with_application(handle,
+                            [&](ApplicationRole& role) { return role.digest(index, value); });
 }
 
 cs_error_t assent_longest_lease_set(assent_handle_t handle, uint64_t duration_ms) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.set_longest_lease(duration_ms); });
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.set_longest_lease(duration_ms);
     });
 }
 
 cs_error_t assent_query_caller_get(assent_handle_t handle, uint64_t query,
                                    assent_caller_t* caller) {
     if (!caller) return invalid_argument("'caller' is NULL");
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.get_query_caller(query, *caller); });
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.get_query_caller(query, *caller);
     });
 }
 
 cs_error_t assent_query_park(assent_handle_t handle, uint64_t query) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([&](ApplicationRole& role) { return role.park_query(query); });
-    });
+    return with_application(handle, [&](ApplicationRole& role) { return role.park_query(query); });
 }
 
 cs_error_t assent_query_begin(assent_handle_t handle, uint64_t query) {
@@ -590,34 +575,26 @@ cs_error_t assent_report_set(assent_handle_t handle, const assent_report_t* repo
         return invalid_argument("'report' or one of its arrays is NULL, or its size is wrong");
     for (size_t i = 0; i < report->method_count; ++i)
         if (!report->methods[i].name) return invalid_argument("the name of a method is NULL");
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.send_report(*report); });
-    });
+    return with_application(handle,
+                            [&](ApplicationRole& role) { return role.send_report(*report); });
 }
 
 cs_error_t assent_state_discard(assent_handle_t handle, uint64_t index) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.discard_state(index); });
-    });
+    return with_application(handle,
+                            [&](ApplicationRole& role) { return role.discard_state(index); });
 }
 
 cs_error_t assent_snapshot_may_lag(assent_handle_t handle, uint64_t snapshot) {
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([&](ApplicationRole& role) {
-            return role.may_snapshot_lag(snapshot) ? CS_OK : CS_ERR_NOT_EXIST;
-        });
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.may_snapshot_lag(snapshot) ? CS_OK : CS_ERR_NOT_EXIST;
     });
 }
 
 cs_error_t assent_lease_clock_get(assent_handle_t handle, uint64_t* time_us) {
     if (!time_us) return invalid_argument("'time_us' is NULL");
-    return with_handle(handle, [&](Handle& self) {
-        return self.with_application([&](ApplicationRole& role) {
-            *time_us = uint64_t(role.read_lease_clock_us());
-            return CS_OK;
-        });
+    return with_application(handle, [&](ApplicationRole& role) {
+        *time_us = uint64_t(role.read_lease_clock_us());
+        return CS_OK;
     });
 }
 

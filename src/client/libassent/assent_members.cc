@@ -129,9 +129,8 @@ cs_error_t assent_acknowledge(assent_handle_t handle, uint64_t index, const void
 }
 
 cs_error_t assent_members_callback_set(assent_handle_t handle, assent_members_fn_t callback) {
-    return api::with_handle(handle, [callback](assent::lib::Handle& self) {
-        return self.with_application(
-            [callback](auto& role) { return role.set_members_callback(callback); });
+    return api::with_application(handle, [callback](auto& role) {
+        return role.set_members_callback(callback);
     });
 }
 

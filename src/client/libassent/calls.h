@@ -62,6 +62,11 @@ template <typename Fn> cs_error_t with_handle(assent_handle_t handle, Fn&& fn) {
     });
 }
 
+// Like with_handle(), but calls `fn` with the handle's ApplicationRole while holding its lock.
+template <typename Fn> cs_error_t with_application(assent_handle_t handle, const Fn& fn) {
+    return with_handle(handle, [&fn](Handle& self) { return self.with_application(fn); });
+}
+
 inline bool is_valid_buffer(const void* data, size_t length) { return data || length == 0; }
 
 inline cs_error_t check_request(const void* data, size_t length, uint32_t timeout_ms) {
