@@ -132,87 +132,81 @@ cs_error_t open_handle(assent_handle_t* handle, assent_model_v1_data_t model, vo
 
 // ---- Requests
 
-pb::Request write_request(const void* data, size_t length) {
-    pb::Request request;
-    request.mutable_write()->set_data(data ? data : "", length);
-    return request;
-}
-
-pb::Request read_request(assent_read_level_t level, uint64_t index, const void* query,
-                         size_t length) {
-    pb::Request request;
-    request.mutable_read()->set_query(query ? query : "", length);
-    request.mutable_read()->set_level(pb::ReadLevel(level));
-    request.mutable_read()->set_index(index);
-    return request;
-}
-
-pb::Request outcome_request(const assent_write_id_t& id) {
-    pb::Request request;
-    request.mutable_outcome()->mutable_client()->set_creation_index(id.creation_index);
-    request.mutable_outcome()->mutable_client()->set_random(id.random);
-    request.mutable_outcome()->set_sequence(id.sequence);
-    return request;
-}
-
-pb::Request identity_request() {
-    pb::Request request;
-    request.mutable_identity();
-    return request;
-}
-
-pb::Request status_request() {
-    pb::Request request;
-    request.mutable_status();
-    return request;
-}
-
-// Submits a request that has no arguments other than its timeout.
-cs_error_t submit_simple_request(assent_handle_t handle, pb::Request (*request)(),
-                                 uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
-            return error;
-        return self.submit(request(), timeout_ms, done, user);
-    });
-}
-
-cs_error_t call_simple_request(assent_handle_t handle, pb::Request (*request)(),
-                               uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
-            return error;
-        return call_and_wait(self, request(), timeout_ms, reply);
-    });
-}
-
-bool is_valid_read_level(assent_read_level_t level) {
-    return level >= ASSENT_READ_LINEARIZABLE && level <= ASSENT_READ_MASTERSHIP;
-}
-
 bool is_valid_write_id(const assent_write_id_t* id) {
     return id && id->random != 0 && id->sequence != 0;
 }
 
-cs_error_t check_write_id(const assent_write_id_t* id, uint64_t first_unanswered) {
-    if (!is_valid_write_id(id))
-        return invalid_argument(
-            "invalid write ID: use the 'creation_index' and 'random' values from assent_identity() "
-            "and a sequence number of at least 1");
-    return first_unanswered <= id->sequence
-               ? CS_OK
-               : invalid_argument("'first_unanswered' is greater than the sequence number in 'id'");
+// Adds the data to `request`, which may already have an ID.
+cs_error_t send_write(Handle& self, pb::Request&& request, const void* data, size_t length,
+                      const ReplyMode& mode) {
+    if (const cs_error_t error = check_request(data, length, mode.timeout_ms); error != CS_OK)
+        return error;
+    request.mutable_write()->set_data(data ? data : "", length);
+    return send_request(self, std::move(request), mode);
 }
 
-pb::Request write_request_with_id(const assent_write_id_t& id, uint64_t first_unanswered,
-                                  const void* data, size_t length) {
-    pb::Request request = write_request(data, length);
-    request.mutable_client()->set_creation_index(id.creation_index);
-    request.mutable_client()->set_random(id.random);
-    request.set_sequence(id.sequence);
-    request.set_first_unanswered(first_unanswered ? first_unanswered : id.sequence);
-    return request;
+cs_error_t request_write(assent_handle_t handle, const void* data, size_t length,
+                         const ReplyMode& mode) {
+    return with_handle(handle,
+                       [&](Handle& self) { return send_write(self, {}, data, length, mode); });
+}
+
+cs_error_t request_write_as(assent_handle_t handle, const assent_write_id_t* id,
+                            uint64_t first_unanswered, const void* data, size_t length,
+                            const ReplyMode& mode) {
+    return with_handle(handle, [&](Handle& self) {
+        if (!is_valid_write_id(id))
+            return invalid_argument(
+                "invalid write ID: use the 'creation_index' and 'random' values from "
+                "assent_identity() and a sequence number of at least 1");
+        if (first_unanswered > id->sequence)
+            return invalid_argument(
+                "'first_unanswered' is greater than the sequence number in 'id'");
+        pb::Request request;
+        request.mutable_client()->set_creation_index(id->creation_index);
+        request.mutable_client()->set_random(id->random);
+        request.set_sequence(id->sequence);
+        request.set_first_unanswered(first_unanswered ? first_unanswered : id->sequence);
+        return send_write(self, std::move(request), data, length, mode);
+    });
+}
+
+cs_error_t request_read(assent_handle_t handle, assent_read_level_t level, uint64_t index,
+                        const void* query, size_t length, const ReplyMode& mode) {
+    return with_handle(handle, [&](Handle& self) {
+        if (level < ASSENT_READ_LINEARIZABLE || level > ASSENT_READ_MASTERSHIP)
+            return invalid_argument("invalid read level");
+        if (const cs_error_t error = check_request(query, length, mode.timeout_ms); error != CS_OK)
+            return error;
+        pb::Request request;
+        request.mutable_read()->set_query(query ? query : "", length);
+        request.mutable_read()->set_level(pb::ReadLevel(level));
+        request.mutable_read()->set_index(index);
+        return send_request(self, std::move(request), mode);
+    });
+}
+
+cs_error_t request_outcome(assent_handle_t handle, const assent_write_id_t* id,
+                           const ReplyMode& mode) {
+    return with_handle(handle, [&](Handle& self) {
+        if (!is_valid_write_id(id))
+            return invalid_argument("'id' is NULL or is not a valid write ID");
+        pb::Request request;
+        request.mutable_outcome()->mutable_client()->set_creation_index(id->creation_index);
+        request.mutable_outcome()->mutable_client()->set_random(id->random);
+        request.mutable_outcome()->set_sequence(id->sequence);
+        return send_request(self, std::move(request), mode);
+    });
+}
+
+// Sends a request that has no arguments other than its timeout. `select_kind` is the member
+// function of pb::Request that makes it such a request.
+cs_error_t request_simple(assent_handle_t handle, auto select_kind, const ReplyMode& mode) {
+    return with_handle(handle, [&](Handle& self) {
+        pb::Request request;
+        (request.*select_kind)();
+        return send_request(self, std::move(request), mode);
+    });
 }
 
 }  // namespace
@@ -329,124 +323,83 @@ const char* assent_version(void) { return assent::software_version(); }
 
 cs_error_t assent_write(assent_handle_t handle, const void* data, size_t length,
                         uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
-            return error;
-        return self.submit(write_request(data, length), timeout_ms, done, user);
-    });
+    return request_write(handle, data, length, ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_write_wait(assent_handle_t handle, const void* data, size_t length,
                              uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
-            return error;
-        return call_and_wait(self, write_request(data, length), timeout_ms, reply);
-    });
+    return request_write(handle, data, length, ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_write_as(assent_handle_t handle, const assent_write_id_t* id,
                            uint64_t first_unanswered, const void* data, size_t length,
                            uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_write_id(id, first_unanswered); error != CS_OK)
-            return error;
-        if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
-            return error;
-        return self.submit(write_request_with_id(*id, first_unanswered, data, length), timeout_ms,
-                           done, user);
-    });
+    return request_write_as(handle, id, first_unanswered, data, length,
+                            ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_write_as_wait(assent_handle_t handle, const assent_write_id_t* id,
                                 uint64_t first_unanswered, const void* data, size_t length,
                                 uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_write_id(id, first_unanswered); error != CS_OK)
-            return error;
-        if (const cs_error_t error = check_request(data, length, timeout_ms); error != CS_OK)
-            return error;
-        return call_and_wait(self, write_request_with_id(*id, first_unanswered, data, length),
-                             timeout_ms, reply);
-    });
+    return request_write_as(handle, id, first_unanswered, data, length,
+                            ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_identity(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done,
                            void* user) {
-    return submit_simple_request(handle, identity_request, timeout_ms, done, user);
+    return request_simple(handle, &pb::Request::mutable_identity,
+                          ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_identity_wait(assent_handle_t handle, uint32_t timeout_ms,
                                 assent_reply_t** reply) {
-    return call_simple_request(handle, identity_request, timeout_ms, reply);
+    return request_simple(handle, &pb::Request::mutable_identity,
+                          ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_status(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done,
                          void* user) {
-    return submit_simple_request(handle, status_request, timeout_ms, done, user);
+    return request_simple(handle, &pb::Request::mutable_status,
+                          ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_status_wait(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply) {
-    return call_simple_request(handle, status_request, timeout_ms, reply);
+    return request_simple(handle, &pb::Request::mutable_status,
+                          ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_move_master(assent_handle_t handle, uint32_t node, uint32_t timeout_ms,
                               assent_reply_fn_t done, void* user) {
     return with_handle(handle, [&](Handle& self) {
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
-            return error;
         pb::Request request;
         request.mutable_move_master()->set_node(node);
-        return self.submit(std::move(request), timeout_ms, done, user);
+        return send_request(self, std::move(request),
+                            ReplyMode::with_callback(timeout_ms, done, user));
     });
 }
 
 cs_error_t assent_read(assent_handle_t handle, assent_read_level_t level, uint64_t index,
                        const void* query, size_t length, uint32_t timeout_ms,
                        assent_reply_fn_t done, void* user) {
-    return with_handle(handle, [&](Handle& self) {
-        if (!is_valid_read_level(level)) return invalid_argument("invalid read level");
-        if (const cs_error_t error = check_request(query, length, timeout_ms); error != CS_OK)
-            return error;
-        return self.submit(read_request(level, index, query, length), timeout_ms, done, user);
-    });
+    return request_read(handle, level, index, query, length,
+                        ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_read_wait(assent_handle_t handle, assent_read_level_t level, uint64_t index,
                             const void* query, size_t length, uint32_t timeout_ms,
                             assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        if (!is_valid_read_level(level)) return invalid_argument("invalid read level");
-        if (const cs_error_t error = check_request(query, length, timeout_ms); error != CS_OK)
-            return error;
-        return call_and_wait(self, read_request(level, index, query, length), timeout_ms, reply);
-    });
+    return request_read(handle, level, index, query, length,
+                        ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_outcome(assent_handle_t handle, const assent_write_id_t* id, uint32_t timeout_ms,
                           assent_reply_fn_t done, void* user) {
-    return with_handle(handle, [&](Handle& self) {
-        if (!is_valid_write_id(id))
-            return invalid_argument("'id' is NULL or is not a valid write ID");
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
-            return error;
-        return self.submit(outcome_request(*id), timeout_ms, done, user);
-    });
+    return request_outcome(handle, id, ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_outcome_wait(assent_handle_t handle, const assent_write_id_t* id,
                                uint32_t timeout_ms, assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        if (!is_valid_write_id(id))
-            return invalid_argument("'id' is NULL or is not a valid write ID");
-        if (const cs_error_t error = check_request(nullptr, 0, timeout_ms); error != CS_OK)
-            return error;
-        return call_and_wait(self, outcome_request(*id), timeout_ms, reply);
-    });
+    return request_outcome(handle, id, ReplyMode::blocking(timeout_ms, reply));
 }
 
 void assent_reply_free(assent_reply_t* reply) { std::free(reply); }

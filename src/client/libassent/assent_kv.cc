@@ -11,30 +11,15 @@ using assent::lib::Handle;
 using assent::lib::StoreRequest;
 namespace pb = assent::pb;
 
-// Submits the request that `make` builds. It takes the Handle and a StoreRequest to fill in.
+// Sends the request that `make` builds. It takes the Handle and a StoreRequest to fill in.
 template <typename Make>
-cs_error_t submit_store_request(assent_handle_t handle, uint32_t timeout_ms, assent_reply_fn_t done,
-                                void* user, const Make& make) {
+cs_error_t request_store(assent_handle_t handle, const Make& make, const ReplyMode& mode) {
     return with_handle(handle, [&](Handle& self) {
         StoreRequest made;
-        cs_error_t error = check_request(nullptr, 0, timeout_ms);
+        cs_error_t error = check_request(nullptr, 0, mode.timeout_ms);
         if (error == CS_OK) error = make(self, made);
         if (error != CS_OK) return error;
-        return self.submit(std::move(made.request), timeout_ms, done, user, made.exchange);
-    });
-}
-
-// Like submit_store_request(), but waits for the reply.
-template <typename Make>
-cs_error_t call_store_request(assent_handle_t handle, uint32_t timeout_ms, assent_reply_t** reply,
-                              const Make& make) {
-    if (reply) *reply = nullptr;
-    return with_handle(handle, [&](Handle& self) {
-        StoreRequest made;
-        cs_error_t error = check_request(nullptr, 0, timeout_ms);
-        if (error == CS_OK) error = make(self, made);
-        if (error != CS_OK) return error;
-        return call_and_wait(self, std::move(made.request), timeout_ms, reply, made.exchange);
+        return send_request(self, std::move(made.request), mode, made.exchange);
     });
 }
 
@@ -185,12 +170,13 @@ cs_error_t unlock(Handle& self, uint64_t lock, uint32_t timeout_ms, assent_reply
 
 cs_error_t assent_txn(assent_handle_t handle, const assent_op_t* ops, size_t count,
                       uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
-    return submit_store_request(handle, timeout_ms, done, user, txn_maker(ops, count));
+    return request_store(handle, txn_maker(ops, count),
+                         ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_txn_wait(assent_handle_t handle, const assent_op_t* ops, size_t count,
                            uint32_t timeout_ms, assent_reply_t** reply) {
-    return call_store_request(handle, timeout_ms, reply, txn_maker(ops, count));
+    return request_store(handle, txn_maker(ops, count), ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_txn_each(const assent_reply_t* reply, assent_item_fn_t each, void* user) {
@@ -212,12 +198,13 @@ cs_error_t assent_txn_each(const assent_reply_t* reply, assent_item_fn_t each, v
 
 cs_error_t assent_scan(assent_handle_t handle, const assent_range_t* range, uint32_t timeout_ms,
                        assent_reply_fn_t done, void* user) {
-    return submit_store_request(handle, timeout_ms, done, user, scan_maker(range));
+    return request_store(handle, scan_maker(range),
+                         ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_scan_wait(assent_handle_t handle, const assent_range_t* range,
                             uint32_t timeout_ms, assent_reply_t** reply) {
-    return call_store_request(handle, timeout_ms, reply, scan_maker(range));
+    return request_store(handle, scan_maker(range), ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_scan_each(const assent_reply_t* reply, assent_item_fn_t each, void* user,
@@ -345,19 +332,21 @@ cs_error_t assent_unlock(assent_handle_t handle, uint64_t lock, uint32_t timeout
 }
 
 cs_error_t assent_unlock_wait(assent_handle_t handle, uint64_t lock, uint32_t timeout_ms) {
-    return call_store_request(handle, timeout_ms, nullptr, [=](Handle& self, StoreRequest& made) {
+    const auto make = [lock](Handle& self, StoreRequest& made) {
         return make_unlock_request(self, lock, made);
-    });
+    };
+    return request_store(handle, make, ReplyMode::blocking(timeout_ms, nullptr));
 }
 
 cs_error_t assent_locks(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
                         assent_reply_fn_t done, void* user) {
-    return submit_store_request(handle, timeout_ms, done, user, lock_list_maker(prefix));
+    return request_store(handle, lock_list_maker(prefix),
+                         ReplyMode::with_callback(timeout_ms, done, user));
 }
 
 cs_error_t assent_locks_wait(assent_handle_t handle, const char* prefix, uint32_t timeout_ms,
                              assent_reply_t** reply) {
-    return call_store_request(handle, timeout_ms, reply, lock_list_maker(prefix));
+    return request_store(handle, lock_list_maker(prefix), ReplyMode::blocking(timeout_ms, reply));
 }
 
 cs_error_t assent_locks_each(const assent_reply_t* reply,

@@ -25,14 +25,15 @@ assent::pb::GroupMember describe_member(const assent_join_options_t& options) {
     return member;
 }
 
-cs_error_t make_acked_write(const void* data, size_t length, const assent_acks_t* acks,
-                            uint32_t timeout_ms, assent::pb::Request& request) {
+cs_error_t send_acked_write(assent::lib::Handle& self, const void* data, size_t length,
+                            const assent_acks_t* acks, const api::ReplyMode& mode) {
     constexpr size_t kMaxNodes = 255;
-    if (const cs_error_t error = api::check_request(data, length, timeout_ms); error != CS_OK)
+    if (const cs_error_t error = api::check_request(data, length, mode.timeout_ms); error != CS_OK)
         return error;
+    assent::pb::Request request;
     request.mutable_write()->set_data(data ? data : "", length);
     assent::pb::AckRequest& terms = *request.mutable_awaited_acks();
-    if (!acks) return CS_OK;
+    if (!acks) return api::send_request(self, std::move(request), mode);
     if (!assent::pb::AckRequest::Scope_IsValid(acks->scope))
         return api::invalid_argument("the scope of the acknowledgements is invalid");
     if ((acks->scope == ASSENT_ACKS_NODES) != (acks->node_count > 0) ||
@@ -41,7 +42,7 @@ cs_error_t make_acked_write(const void* data, size_t length, const assent_acks_t
             "ASSENT_ACKS_NODES needs 1 to 255 nodes, and the other scopes take none");
     terms.set_scope(assent::pb::AckRequest::Scope(acks->scope));
     terms.mutable_nodes()->Add(acks->nodes, acks->nodes + acks->node_count);
-    return CS_OK;
+    return api::send_request(self, std::move(request), mode);
 }
 
 }  // namespace
@@ -49,22 +50,18 @@ cs_error_t make_acked_write(const void* data, size_t length, const assent_acks_t
 cs_error_t assent_write_acked(assent_handle_t handle, const void* data, size_t length,
                               const assent_acks_t* acks, uint32_t timeout_ms,
                               assent_reply_fn_t done, void* user) {
+    const auto mode = api::ReplyMode::with_callback(timeout_ms, done, user);
     return api::with_handle(handle, [&](assent::lib::Handle& self) {
-        assent::pb::Request request;
-        const cs_error_t error = make_acked_write(data, length, acks, timeout_ms, request);
-        return error == CS_OK ? self.submit(std::move(request), timeout_ms, done, user) : error;
+        return send_acked_write(self, data, length, acks, mode);
     });
 }
 
 cs_error_t assent_write_acked_wait(assent_handle_t handle, const void* data, size_t length,
                                    const assent_acks_t* acks, uint32_t timeout_ms,
                                    assent_reply_t** reply) {
-    if (reply) *reply = nullptr;
+    const auto mode = api::ReplyMode::blocking(timeout_ms, reply);
     return api::with_handle(handle, [&](assent::lib::Handle& self) {
-        assent::pb::Request request;
-        const cs_error_t error = make_acked_write(data, length, acks, timeout_ms, request);
-        return error == CS_OK ? api::call_and_wait(self, std::move(request), timeout_ms, reply)
-                              : error;
+        return send_acked_write(self, data, length, acks, mode);
     });
 }
 

@@ -107,17 +107,37 @@ inline assent_reply_t* copy_reply(const assent_reply_t& source) {
     return reply;
 }
 
-// Submits a request and waits for its reply. If `out` is not null, stores a copy of the reply
-// there.
-inline cs_error_t call_and_wait(Handle& handle, pb::Request&& request, uint32_t timeout_ms,
-                                assent_reply_t** out, const Exchange& exchange = nullptr) {
+// The arguments in which a function with a callback differs from its variant that ends in "_wait".
+struct ReplyMode {
+    static ReplyMode with_callback(uint32_t timeout_ms, assent_reply_fn_t done, void* user) {
+        return {.timeout_ms = timeout_ms, .done = done, .user = user};
+    }
+    // If `out` is not null, it is cleared now, and receives a copy of the reply later.
+    static ReplyMode blocking(uint32_t timeout_ms, assent_reply_t** out) {
+        if (out) *out = nullptr;
+        return {.timeout_ms = timeout_ms, .is_blocking = true, .out = out};
+    }
+
+    uint32_t timeout_ms = 0;
+    assent_reply_fn_t done = nullptr;
+    void* user = nullptr;
+    bool is_blocking = false;
+    assent_reply_t** out = nullptr;
+};
+
+// Checks the timeout and submits a request. If `mode` is blocking, also waits for the reply.
+inline cs_error_t send_request(Handle& handle, pb::Request&& request, const ReplyMode& mode,
+                               const Exchange& exchange = nullptr) {
+    cs_error_t error = check_request(nullptr, 0, mode.timeout_ms);
+    if (error != CS_OK) return error;
+    if (!mode.is_blocking)
+        return handle.submit(std::move(request), mode.timeout_ms, mode.done, mode.user, exchange);
     const pb::Request::WhatCase request_type = request.what_case();
     pb::Reply reply;
-    if (const cs_error_t error = handle.call(std::move(request), timeout_ms, reply, exchange);
-        error != CS_OK)
-        return error;
+    error = handle.call(std::move(request), mode.timeout_ms, reply, exchange);
+    if (error != CS_OK) return error;
     const ReplyView view(reply, request_type);
-    if (out) *out = copy_reply(view);
+    if (mode.out) *mode.out = copy_reply(view);
     if (view.error != CS_OK) get_error_detail() = view.reason;
     return view.error;
 }
