@@ -34,6 +34,12 @@ constexpr milliseconds kHandshakeTimeout{5'000};
 // The maximum timeout of the first attempt if there are other addresses to try.
 constexpr milliseconds kFirstHandshakeTimeout{2'000};
 constexpr milliseconds kResolverPollInterval{20};
+// The period of silence after which a ping is sent.
+constexpr std::chrono::seconds kIdleTime{5};
+// The time that the daemon has to respond to a ping.
+constexpr std::chrono::seconds kPingTimeout{5};
+// This bit marks the request IDs of pings. Other requests are numbered from 1.
+constexpr uint64_t kPingIdBit = uint64_t(1) << 63;
 
 milliseconds random_duration(milliseconds minimum, milliseconds maximum) {
     static thread_local std::minstd_rand random{std::random_device{}()};
@@ -213,7 +219,7 @@ bool DaemonSession::open_socket(const sockaddr* address, socklen_t size) {
 
 void DaemonSession::start_handshake() {
     if (!is_path(current_endpoint())) {
-        net::tune_tcp(socket_.get(), Keepalive::kIdleTime + Keepalive::kTimeout);
+        net::tune_tcp(socket_.get(), kIdleTime + kPingTimeout);
         if (!key_path_.empty() && !begin_tls()) return;
     }
     state_ = State::handshaking;
@@ -283,9 +289,13 @@ void DaemonSession::push(const pb::Request& request) {
 
 void DaemonSession::start_keepalive() {
     if (next_tick_ != kNever || !hooks_.waiting) return;
-    const Time now = Clock::now();
-    keepalive_.reset(now);
-    next_tick_ = keepalive_.next();
+    reset_keepalive(Clock::now());
+    next_tick_ = keepalive_at_;
+}
+
+void DaemonSession::reset_keepalive(Time now) {
+    keepalive_at_ = now + kIdleTime;
+    is_ping_sent_ = false;
 }
 
 void DaemonSession::flush() {
@@ -349,7 +359,7 @@ void DaemonSession::ready(uint32_t events) {
         start_handshake();
     }
     if (events & EPOLLOUT) flush();
-    if (events & EPOLLIN) keepalive_.reset(Clock::now());
+    if (events & EPOLLIN) reset_keepalive(Clock::now());
     if (events & EPOLLIN && state_ == State::handshaking)
         next_tick_ =
             started_at_ + kHandshakeTimeout;  // The daemon is responding, so allow the full time.
@@ -403,7 +413,7 @@ void DaemonSession::handle_frame(pb::ServerFrame&& frame, size_t bytes) {
     } else if (frame.has_reply() && frame.reply().id() == 0) {
         fail(frame.reply().code() == pb::DONE ? pb::OTHER_ERROR : frame.reply().code(),
              frame.reply().cause(), "the daemon closed the session: " + frame.reply().reason());
-    } else if (frame.has_reply() && Keepalive::is_ping_reply(frame.reply())) {
+    } else if (frame.has_reply() && (frame.reply().id() & kPingIdBit)) {
         return;  // ready() has already reset the keepalive timer.
     } else if (state_ == State::up && frame.what_case() != pb::ServerFrame::WHAT_NOT_SET &&
                !frame.has_hello()) {
@@ -458,22 +468,31 @@ void DaemonSession::tick(Time now) {
     if (failed_) close_and_schedule_retry(now);
 }
 
+// Detects an unresponsive daemon by sending a ping when the client has waited for some time without
+// receiving anything. TCP keepalive is not sufficient, because the kernel of a hung daemon
+// continues to acknowledge packets.
 void DaemonSession::check_keepalive(Time now) {
     if (!hooks_.waiting || !hooks_.waiting()) {
         next_tick_ = kNever;  // push() restarts the keepalive timer.
         return;
     }
-    switch (keepalive_.poll(now)) {
-        case Keepalive::Action::none: break;
-        case Keepalive::Action::send_ping: push(keepalive_.make_ping(group_)); break;
-        case Keepalive::Action::disconnect:
-            // Toggle the segment size, in case the network path drops large packets.
-            uses_small_segments_ = !uses_small_segments_;
-            return fail(pb::NOT_REACHABLE, fmt::format("the daemon at {} stopped responding; it "
-                                                       "may be hung, or the network may be down",
-                                                       current_endpoint()));
+    if (now >= keepalive_at_ && is_ping_sent_) {
+        // Toggle the segment size, in case the network path drops large packets.
+        uses_small_segments_ = !uses_small_segments_;
+        return fail(pb::NOT_REACHABLE, fmt::format("the daemon at {} stopped responding; it "
+                                                   "may be hung, or the network may be down",
+                                                   current_endpoint()));
     }
-    next_tick_ = keepalive_.next();
+    if (now >= keepalive_at_) {
+        is_ping_sent_ = true;
+        keepalive_at_ = now + kPingTimeout;
+        pb::ClientFrame frame;
+        frame.mutable_request()->set_id(kPingIdBit | ++ping_count_);
+        frame.mutable_request()->set_group(group_);
+        frame.mutable_request()->mutable_ping();
+        push(frame);
+    }
+    next_tick_ = keepalive_at_;
 }
 
 // Selects the next key, address or endpoint, and returns the delay before trying it.

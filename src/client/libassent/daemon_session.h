@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "client/libassent/happy_eyeballs.h"
-#include "client/libassent/keepalive.h"
 #include "client/libassent/reactor.h"
 #include "common/base/fd.h"
 #include "common/net/channel.h"
@@ -110,6 +109,8 @@ class DaemonSession final : public Reactor::Source {
     void handle_frame(pb::ServerFrame&& frame, size_t bytes);
     void queue(const pb::ClientFrame& frame);
     void start_keepalive();
+    // Restarts the idle period, because data has arrived or the client has started to wait.
+    void reset_keepalive(Time now);
     void check_keepalive(Time now);
     void close_and_schedule_retry(Time now);
     void update_epoll_events();
@@ -156,7 +157,10 @@ class DaemonSession final : public Reactor::Source {
     // The number of keys that have not been tried on this server yet. They are the last keys in the
     // key file.
     size_t untried_keys_ = 0;
-    Keepalive keepalive_;
+    // The time at which a ping is due or, if one has been sent, at which the session fails.
+    Time keepalive_at_{};
+    bool is_ping_sent_ = false;
+    uint64_t ping_count_ = 0;
     std::chrono::milliseconds first_timeout_{0};
     // The timeout for one connection attempt.
     std::chrono::milliseconds timeout_{0};

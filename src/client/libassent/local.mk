@@ -6,7 +6,7 @@ client_sources = \
 	src/client/libassent/events.h \
 	src/client/libassent/member_views.h \
 	src/client/libassent/membership.cc src/client/libassent/membership.h \
-	src/client/libassent/addresses.h src/client/libassent/keepalive.h \
+	src/client/libassent/addresses.h \
 	src/client/libassent/happy_eyeballs.cc src/client/libassent/happy_eyeballs.h \
 	src/client/libassent/borrowed_reactor.h src/client/libassent/sentinel_file.h \
 	src/client/libassent/reactor.cc src/client/libassent/reactor.h \
