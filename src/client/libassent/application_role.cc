@@ -33,10 +33,6 @@ std::string truncate_reason(const char* text) {
 
 const void* data_or_null(const std::string& s) { return s.empty() ? nullptr : s.data(); }
 
-assent_caller_t view_caller(const pb::Caller& caller) {
-    return {caller.principal().c_str(), caller.is_privileged()};
-}
-
 // Returns the view of a write that callbacks receive.
 assent_entry_t view_entry(const pb::ToApplication::Write& write, uint64_t index, uint64_t epoch) {
     assent_entry_t entry{};
@@ -263,13 +259,10 @@ void ApplicationRole::queue_attachment_event(std::function<void()> run) {
 
 void ApplicationRole::queue_session_event(std::function<bool()> begin, std::function<void()> run,
                                           size_t bytes) {
-    Event event;
-    event.bytes = bytes;
-    event.begin = [this, generation = generation_, begin = std::move(begin)] {
-        return generation == generation_ && (!begin || begin());
+    auto begin_if_current = [this, generation = generation_, begin = std::move(begin)] {
+        return generation == generation_ && begin();
     };
-    event.run = std::move(run);
-    events_.push(std::move(event));
+    events_.push({std::move(begin_if_current), std::move(run), bytes});
 }
 
 void ApplicationRole::on_frame(pb::ServerFrame&& frame, size_t bytes) {
@@ -554,17 +547,18 @@ void ApplicationRole::on_snapshot(pb::ToApplication&& message) {
     } else if (message.has_snapshot_abort()) {
         snapshots_.abort_save(message.snapshot_abort().id());
     } else if (ApplicationSnapshots::Load* load = snapshots_.handle_end(message.snapshot_end())) {
-        queue_session_event(
-            [this, token = load->token] { return snapshots_.deliver_load(token) != nullptr; },
-            [this, token = load->token, fd = load->file.get(), bytes = load->bytes,
-             index = load->index, cluster = load->cluster, is_trial = load->is_trial] {
-                const auto& owner = events_.owner;
-                if (!is_trial)
-                    model_.snapshot_load(owner.handle, token, fd, bytes, index, &cluster,
-                                         owner.context);
-                else if (model_.snapshot_test)
-                    model_.snapshot_test(owner.handle, token, fd, bytes, owner.context);
-            });
+        queue_session_event([this, token = load->token] { return snapshots_.deliver_load(token); },
+                            [this, token = load->token, fd = load->file.get(), bytes = load->bytes,
+                             index = load->index, cluster = load->cluster,
+                             is_trial = load->is_trial] {
+                                const auto& owner = events_.owner;
+                                if (!is_trial)
+                                    model_.snapshot_load(owner.handle, token, fd, bytes, index,
+                                                         &cluster, owner.context);
+                                else if (model_.snapshot_test)
+                                    model_.snapshot_test(owner.handle, token, fd, bytes,
+                                                         owner.context);
+                            });
     }
 }
 
@@ -678,7 +672,7 @@ cs_error_t ApplicationRole::answer(uint64_t query, const char* error, const void
 cs_error_t ApplicationRole::get_query_caller(uint64_t query, assent_caller_t& caller) const {
     const auto it = queries_.find(query);
     if (it == queries_.end()) return CS_ERR_NOT_EXIST;
-    caller = view_caller(it->second->caller());
+    caller = {it->second->caller().principal().c_str(), it->second->caller().is_privileged()};
     return CS_OK;
 }
 

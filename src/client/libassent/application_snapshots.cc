@@ -24,17 +24,15 @@ std::string error_text(const std::string& operation) {
 
 }  // namespace
 
-Result<int> ApplicationSnapshots::open_file() const {
-    const int fd = ::open(spool_directory_.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-    if (fd >= 0) return fd;
-    if (errno != EOPNOTSUPP && errno != EISDIR && errno != ENOENT)
-        return Error{error_text("cannot create a snapshot file in " + spool_directory_)};
-    std::string name = spool_directory_ + "/assent-XXXXXX";
-    const int fallback_fd = ::mkostemp(name.data(), O_CLOEXEC);
-    if (fallback_fd < 0)
-        return Error{error_text("cannot create a snapshot file in " + spool_directory_)};
-    ::unlink(name.c_str());
-    return fallback_fd;
+Result<Fd> ApplicationSnapshots::open_file() const {
+    int fd = ::open(spool_directory_.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    if (fd < 0 && (errno == EOPNOTSUPP || errno == EISDIR || errno == ENOENT)) {
+        std::string name = spool_directory_ + "/assent-XXXXXX";
+        fd = ::mkostemp(name.data(), O_CLOEXEC);
+        if (fd >= 0) ::unlink(name.c_str());
+    }
+    if (fd < 0) return Error{error_text("cannot create a snapshot file in " + spool_directory_)};
+    return Fd(fd);
 }
 
 // ---- Saving
@@ -45,15 +43,15 @@ int ApplicationSnapshots::begin_save(uint64_t token, const pb::ToApplication::Sn
     pb::Code code = pb::BUSY;
     if (save_) {
         reason = "the application is saving another snapshot";
-    } else if (Result<int> file = open_file(); file) {
+    } else if (Result<Fd> file = open_file(); file) {
         save_ = Save();
         save_->id = save.id();
         save_->token = token;
         save_->may_lag = save.may_lag();
         save_->chunk_bytes = std::clamp<uint64_t>(save.chunk_bytes(), 1, kMaxChunkBytes);
         save_->window = std::max<uint64_t>(save.window_bytes(), save_->chunk_bytes);
-        save_->file = Fd(*file);
-        return *file;
+        save_->file = std::move(*file);
+        return save_->file.get();
     } else {
         reason = file.error();
         code = pb::OTHER_ERROR;
@@ -147,14 +145,8 @@ void ApplicationSnapshots::send_chunks(size_t room) {
 // ---- Loading
 
 void ApplicationSnapshots::begin_load(uint64_t token, const pb::ToApplication::SnapshotLoad& load) {
-    if (load_ && load_->is_delivered) {
-        pb::FromApplication message;
-        message.mutable_snapshot_loaded()->set_id(load.id());
-        message.mutable_snapshot_loaded()->set_code(pb::BUSY);
-        message.mutable_snapshot_loaded()->set_reason(
-            "the application is loading another snapshot");
-        return send_(std::move(message));
-    }
+    if (is_application_loading())
+        return report_load(load.id(), pb::BUSY, "the application is loading another snapshot");
     load_ = Load();
     load_->id = load.id();
     load_->token = token;
@@ -164,18 +156,21 @@ void ApplicationSnapshots::begin_load(uint64_t token, const pb::ToApplication::S
     load_->bytes = load.open_ended() ? UINT64_MAX : load.bytes();
     load_->window = load.window_bytes();
     load_->cluster = {load.cluster_high(), load.cluster_low()};
-    Result<int> file = open_file();
+    Result<Fd> file = open_file();
     if (!file) return refuse_load(file.error());
-    load_->file = Fd(*file);
+    load_->file = std::move(*file);
+}
+
+void ApplicationSnapshots::report_load(uint64_t id, pb::Code code, const std::string& reason) {
+    pb::FromApplication message;
+    message.mutable_snapshot_loaded()->set_id(id);
+    message.mutable_snapshot_loaded()->set_code(code);
+    message.mutable_snapshot_loaded()->set_reason(reason);
+    send_(std::move(message));
 }
 
 void ApplicationSnapshots::refuse_load(const std::string& reason) {
-    pb::FromApplication message;
-    message.mutable_snapshot_loaded()->set_id(load_->id);
-    message.mutable_snapshot_loaded()->set_code(pb::OTHER_ERROR);
-    message.mutable_snapshot_loaded()->set_reason(reason);
-    load_.reset();
-    send_(std::move(message));
+    report_load(std::exchange(load_, std::nullopt)->id, pb::OTHER_ERROR, reason);
 }
 
 void ApplicationSnapshots::handle_chunk(const pb::SnapshotChunk& chunk) {
@@ -224,27 +219,20 @@ ApplicationSnapshots::Load* ApplicationSnapshots::handle_end(const pb::SnapshotE
     return &*load_;
 }
 
-ApplicationSnapshots::Load* ApplicationSnapshots::deliver_load(uint64_t token) {
-    if (!load_ || load_->token != token) return nullptr;
+bool ApplicationSnapshots::deliver_load(uint64_t token) {
+    if (!load_ || load_->token != token) return false;
     load_->is_delivered = true;
     ::lseek(load_->file.get(), 0, SEEK_SET);
-    return &*load_;
+    return true;
 }
 
 std::optional<ApplicationSnapshots::Load> ApplicationSnapshots::finish_load(uint64_t token,
                                                                             const char* error) {
     orphaned_files_.erase(token);
     if (!load_ || load_->token != token || !load_->is_delivered) return std::nullopt;
-    std::optional<Load> load = std::move(load_);
-    load_.reset();
-    if (!load->is_session_alive) return load;
-    pb::FromApplication message;
-    message.mutable_snapshot_loaded()->set_id(load->id);
-    if (error) {
-        message.mutable_snapshot_loaded()->set_code(pb::OTHER_ERROR);
-        message.mutable_snapshot_loaded()->set_reason(error);
-    }
-    send_(std::move(message));
+    std::optional<Load> load = std::exchange(load_, std::nullopt);
+    if (load->is_session_alive)
+        report_load(load->id, error ? pb::OTHER_ERROR : pb::DONE, error ? error : "");
     return load;
 }
 

@@ -64,8 +64,8 @@ class ApplicationSnapshots {
     void handle_chunk(const pb::SnapshotChunk& chunk);
     // Returns the load that this message completes, or nullptr if the load failed or is unknown.
     Load* handle_end(const pb::SnapshotEnd& end);
-    // Marks the load as passed to the application. Returns nullptr if the load no longer exists.
-    Load* deliver_load(uint64_t token);
+    // Marks the load as passed to the application. Returns false if the load no longer exists.
+    bool deliver_load(uint64_t token);
     // Reports the application's result to the daemon and returns the finished load. Returns nothing
     // if the application was not given a load with this token.
     std::optional<Load> finish_load(uint64_t token, const char* error);
@@ -96,8 +96,9 @@ class ApplicationSnapshots {
         bool is_session_alive = true;
     };
 
-    Result<int> open_file() const;
+    Result<Fd> open_file() const;
     void end_save(pb::Code code, const std::string& reason);
+    void report_load(uint64_t id, pb::Code code, const std::string& reason);
     void refuse_load(const std::string& reason);
 
     const std::string spool_directory_;

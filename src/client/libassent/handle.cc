@@ -138,8 +138,8 @@ void Handle::wait(Lock& lock, int fd, const EventFd* other, Time until) {
 
 // ---- Dispatching
 
-void Handle::begin_role(Dispatcher::Role role, const std::string& group) {
-    dispatcher_.emplace(role, group, resolved_socket_);
+void Handle::begin_role(Dispatcher::Role role) {
+    dispatcher_.emplace(role, group_, resolved_socket_);
     if (is_dispatching_thread()) dispatcher_->adopt_calling_thread();
 }
 
@@ -343,25 +343,22 @@ cs_error_t Handle::call(pb::Request&& request, uint32_t timeout_ms, pb::Reply& r
     client_.session.start(Clock::now());
     const WaiterScope waiting{*this, lock, &waiter};
     waiters_.insert(&waiter);
-    cs_error_t error = wait_for_room(lock, waiter, request, until);
-    if (error == CS_OK) {
-        set_write_options(request);
-        const auto done = [shared_waiter](pb::Reply&& r) {
-            shared_waiter->reply = std::move(r);
-            shared_waiter->wakeup.signal();
-        };
-        if (exchange) {
-            exchange(client_.requests, std::move(request), until, done);
-        } else {
-            client_.requests.submit(std::move(request), until, done);
-        }
-        process_io_until(lock, waiter, kNever, [&waiter] { return waiter.reply.has_value(); });
-        if (waiter.reply)
-            reply = std::move(*waiter.reply);
-        else
-            error = CS_ERR_BAD_HANDLE;
+    if (const cs_error_t error = wait_for_room(lock, waiter, request, until); error != CS_OK)
+        return error;
+    set_write_options(request);
+    const auto done = [shared_waiter](pb::Reply&& r) {
+        shared_waiter->reply = std::move(r);
+        shared_waiter->wakeup.signal();
+    };
+    if (exchange) {
+        exchange(client_.requests, std::move(request), until, done);
+    } else {
+        client_.requests.submit(std::move(request), until, done);
     }
-    return error;
+    process_io_until(lock, waiter, kNever, [&waiter] { return waiter.reply.has_value(); });
+    if (!waiter.reply) return CS_ERR_BAD_HANDLE;
+    reply = std::move(*waiter.reply);
+    return CS_OK;
 }
 
 void Handle::process_io_until(Lock& lock, Waiter& waiter, Time until,
@@ -471,7 +468,7 @@ cs_error_t Handle::join(pb::GroupMember member, uint32_t timeout_ms, assent_memb
         std::move(member), deadline(timeout_ms),
         [handle = owner_.handle, fn, user](const auto& event) { fn(handle, &event, user); },
         std::move(ring_listener));
-    if (error == CS_OK && is_subscriber) begin_role(Dispatcher::Role::subscriber, group_);
+    if (error == CS_OK && is_subscriber) begin_role(Dispatcher::Role::subscriber);
     flush_unless_dispatching();
     return error;
 }
@@ -599,7 +596,7 @@ cs_error_t Handle::attach(uint64_t applied, const assent_cluster_id_t& cluster) 
     if (!model_.prepare || !model_.confirm || !model_.query) return CS_ERR_INVALID_PARAM;
     if (first_socket_path(address_).empty()) return CS_ERR_NOT_SUPPORTED;
     const cs_error_t error = application_.attach(group_, applied, cluster, Clock::now());
-    if (error == CS_OK) begin_role(Dispatcher::Role::application, group_);
+    if (error == CS_OK) begin_role(Dispatcher::Role::application);
     flush_unless_dispatching();
     return error;
 }

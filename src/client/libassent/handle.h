@@ -134,7 +134,7 @@ class Handle {
     // Returns whether the calling thread is inside dispatch().
     bool is_dispatching_thread() const;
     void flush_unless_dispatching();
-    void begin_role(Dispatcher::Role role, const std::string& group);
+    void begin_role(Dispatcher::Role role);
     void forget_ended_role();
     // Returns an error if the calling thread dispatches a handle that has `role` in this group.
     cs_error_t refuse_own_thread(Dispatcher::Role role) const;

@@ -56,10 +56,7 @@ void HappyEyeballsConnector::start_attempt(Time now) {
 }
 
 void HappyEyeballsConnector::ready(uint32_t) {
-    if (!is_finished_) poll_attempts();
-}
-
-void HappyEyeballsConnector::poll_attempts() {
+    if (is_finished_) return;
     for (auto it = attempts_.begin(); it != attempts_.end();) {
         pollfd poll_fd{it->socket.get(), POLLOUT, 0};
         if (::poll(&poll_fd, 1, 0) <= 0) {

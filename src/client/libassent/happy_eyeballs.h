@@ -46,7 +46,6 @@ class HappyEyeballsConnector final : public Reactor::Source {
         size_t address;
     };
     void start_attempt(Time now);
-    void poll_attempts();
     void stop();
 
     Reactor& reactor_;

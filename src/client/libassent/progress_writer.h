@@ -7,9 +7,9 @@
 
 #include <cstring>
 #include <mutex>
-#include <utility>
 
 #include "common/base/fd.h"
+#include "common/base/owned.h"
 #include "common/base/progress_page.h"
 
 namespace assent::lib {
@@ -18,11 +18,6 @@ namespace assent::lib {
 // because callbacks run without the handle's lock.
 class ProgressWriter {
   public:
-    ProgressWriter() = default;
-    ~ProgressWriter() { close_page(); }
-    ProgressWriter(const ProgressWriter&) = delete;
-    ProgressWriter& operator=(const ProgressWriter&) = delete;
-
     // Starts using the page of a new session, unless `descriptor` cannot be mapped.
     void open_page(const Fd& descriptor) {
         struct stat status {};
@@ -55,14 +50,15 @@ class ProgressWriter {
     }
 
   private:
+    static void unmap_page(SharedProgress* page) { ::munmap(page, sizeof *page); }
+
     void replace_page(SharedProgress* page) {
         const std::lock_guard lock(mutex_);
-        if (SharedProgress* old_page = std::exchange(page_, page))
-            ::munmap(old_page, sizeof *old_page);
+        page_.reset(page);
     }
 
     std::mutex mutex_;
-    SharedProgress* page_ = nullptr;
+    Owned<SharedProgress*, unmap_page> page_;
 };
 
 }  // namespace assent::lib

@@ -105,12 +105,9 @@ void Reactor::run_ready(Time until) {
         (void)!::read(timer_.get(), &expiration_count, sizeof expiration_count);
         timer_deadline_ = kNever;
     }
-    for (int i = 0; i < n; ++i) {
-        epoll_event event;
-        // Copy the event because epoll_event is a packed struct.
-        std::memcpy(&event, &events[i], sizeof event);
-        if (event.data.ptr) static_cast<Source*>(event.data.ptr)->ready(event.events);
-    }
+    for (int i = 0; i < n; ++i)
+        if (auto* source = static_cast<Source*>(events[i].data.ptr))
+            source->ready(events[i].events);
 }
 
 }  // namespace assent::lib

@@ -34,24 +34,19 @@ cs_error_t to_watch_error(pb::Code code) {
 }
 
 uint64_t Subscriptions::add(const WatchStart& start, assent_watch_fn_t fn, void* user) {
-    if (table_.size() >= kMaxWatches) return 0;
-    Watch& watch = table_[++last_watch_id_];
-    watch.position = start.position;
-    watch.fn = fn;
-    watch.user = user;
-    watch.on_change = start.on_change;
-    watch.on_write = start.on_write;
-    if (session_.up()) send_watch_request(watch);
-    return last_watch_id_;
+    return start_watch({start, fn, user});
 }
 
 uint64_t Subscriptions::add_key_watch(std::string prefix, const WatchPosition& start,
                                       std::function<void()> on_ready) {
+    return start_watch(
+        {{start}, nullptr, nullptr, KeyWatch{std::move(prefix), std::move(on_ready), start}});
+}
+
+uint64_t Subscriptions::start_watch(Watch watch) {
     if (table_.size() >= kMaxWatches) return 0;
-    Watch& watch = table_[++last_watch_id_];
-    watch.position = start;
-    watch.keys = KeyWatch{std::move(prefix), std::move(on_ready), start};
-    if (session_.up()) send_watch_request(watch);
+    Watch& added = table_[++last_watch_id_] = std::move(watch);
+    if (session_.up()) send_watch_request(added);
     return last_watch_id_;
 }
 

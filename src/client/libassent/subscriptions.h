@@ -77,22 +77,20 @@ class Subscriptions {
         std::deque<QueuedChange> queue{};
         std::optional<pb::Reply> end{};
     };
-    struct Watch {
-        // The position just after the last event that has been queued.
-        WatchPosition position;
-        std::optional<KeyWatch> keys;
+    // Its position is the one just after the last event that has been queued.
+    struct Watch : WatchStart {
+        assent_watch_fn_t fn = nullptr;
+        void* user = nullptr;
+        std::optional<KeyWatch> keys{};
         // The ID of the watch request in the current session, or 0.
         uint64_t request = 0;
         // True once the watch has been sent to a daemon.
         bool was_requested = false;
         Time retry_at = kNever;
-        assent_watch_fn_t fn = nullptr;
-        void* user = nullptr;
-        std::function<void(const pb::MemberTable&)> on_change;
-        std::function<void(const pb::WatchedWrite&)> on_write;
     };
     using Table = std::map<uint64_t, Watch>;
 
+    uint64_t start_watch(Watch watch);
     void send_watch_request(Watch& watch);
     bool should_check_server() const;
     void check_server(Time now);
