@@ -53,7 +53,7 @@ struct Connection {
     // Returns null unless the last cpg_join() was for `group`.
     std::shared_ptr<Participation> find_participation(const cpg_name& group) {
         const std::lock_guard lock(mutex);
-        return is_same_name(joined_name, group) ? participation : nullptr;
+        return view_name(joined_name) == view_name(group) ? participation : nullptr;
     }
 };
 

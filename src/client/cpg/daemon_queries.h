@@ -11,7 +11,7 @@ namespace assent::cpg {
 
 using Descriptions = std::deque<cpg_iteration_description_t>;
 
-bool is_same_name(const cpg_name& a, const cpg_name& b);
+std::string_view view_name(const cpg_name& name);
 
 // `address` is the daemon's socket, or empty for the default.
 uint32_t fetch_local_node(const std::string& address);

@@ -9,6 +9,7 @@
 #include <span>
 #include <utility>
 
+#include "client/cpg/daemon_queries.h"
 #include "common/base/scoped_signal_block.h"
 #include "common/codec/cpg_name.h"
 
@@ -78,10 +79,8 @@ struct OwnedReply {
 }  // namespace
 
 std::string to_group_name(const cpg_name& name) {
-    if (name.length > CPG_MAX_NAME_LENGTH)
-        throw CpgError(CS_ERR_NAME_TOO_LONG, "the name of the group exceeds 128 bytes");
     if (!name.length) throw CpgError(CS_ERR_INVALID_PARAM, "the name of the group is empty");
-    return wire::map_cpg_name({name.value, name.length});
+    return wire::map_cpg_name(std::string(view_name(name)));
 }
 
 bool wait_for_unsent_messages() {
