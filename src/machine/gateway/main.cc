@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/epoll.h>
-#include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <sysexits.h>
 
@@ -124,13 +123,6 @@ class StopSignals final : public lib::Reactor::Source {
     lib::Reactor& reactor_;
     Fd fd_;
 };
-
-void raise_descriptor_limit() {
-    rlimit limit{};
-    if (::getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == limit.rlim_max) return;
-    limit.rlim_cur = limit.rlim_max;
-    ::setrlimit(RLIMIT_NOFILE, &limit);
-}
 
 // After a signal, the calls in progress finish, so that their clients learn the outcomes.
 void serve(const Settings& settings) {
