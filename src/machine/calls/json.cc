@@ -26,15 +26,7 @@ using Json = nlohmann::json;
 constexpr const char* kBytesKey = "bytes_b64";
 
 // These functions accept null, and return null for a part that the type lacks.
-const Type* unwrap(const Type* type) {
-    return type && type->kind == Kind::optional ? type->items[0] : type;
-}
 bool has_kind(const Type* type, Kind kind) { return type && type->kind == kind; }
-const Type* find_item_type(const Type* type, size_t position) {
-    if (has_kind(type, Kind::list)) return type->items[0];
-    return has_kind(type, Kind::tuple) && position < type->items.size() ? type->items[position]
-                                                                        : nullptr;
-}
 const Type* find_field_type(const Type* type, std::string_view name) {
     const schema::Field* field = type ? type->find_field(name) : nullptr;
     return field ? field->type : nullptr;
@@ -129,14 +121,12 @@ class JsonEncoder {
     std::string take_bytes() { return std::move(writer_.buffer()); }
 
     void write_value(const Node& node, const Type* declared) {
-        const Type* type = unwrap(declared);
+        const Type* type = unwrap_optional(declared);
         const Json& value = node.value;
-        if (value.is_structured()) {
-            if (value.is_array()) {
-                write_array(node.children, type);
-            } else {
-                write_object(node, type);
-            }
+        if (value.is_array()) {
+            write_array(node.children, type);
+        } else if (value.is_object()) {
+            write_object(node, type);
         } else if (value.is_string()) {
             write_text(value.get_ref<const std::string&>(), type);
         } else if (value.is_number() && find_time_format(type)) {
@@ -156,7 +146,7 @@ class JsonEncoder {
 
     // Writes the value of a parameter in a URL.
     void write_unquoted(const std::string& text, const Type* declared) {
-        const Type* type = unwrap(declared);
+        const Type* type = unwrap_optional(declared);
         if (declared->kind == Kind::optional && text == "null") {
             if (type->kind != Kind::string && type->kind != Kind::bytes &&
                 type->kind != Kind::enumeration)
@@ -259,7 +249,7 @@ class JsonEncoder {
         for (const Node& member : object.children)
             members.emplace(type ? type->find_field(member.key) : nullptr, &member);
         for (const auto& [field, member] : members) {
-            write_text(member->key, is_map ? unwrap(type->items[0]) : nullptr);
+            write_text(member->key, is_map ? unwrap_optional(type->items[0]) : nullptr);
             write_value(*member, is_map ? type->items[1] : field ? field->type : nullptr);
         }
     }
@@ -334,7 +324,9 @@ class JsonPrinter {
             case Item::kNil: text_ += "null"; break;
             case Item::kBool: text_ += item.number ? "true" : "false"; break;
             case Item::kUnsigned:
-            case Item::kNegative: print_integer(item, unwrap(declared), /*is_key=*/false); break;
+            case Item::kNegative:
+                print_integer(item, unwrap_optional(declared), /*is_key=*/false);
+                break;
             case Item::kFloat: print_float(std::bit_cast<double>(item.number)); break;
             case Item::kString:
             case Item::kBytes:
@@ -349,10 +341,11 @@ class JsonPrinter {
                                      kBytesKey, encode_base64(item.bytes.substr(1)));
                 break;
             case Item::kArray:
-                print_elements('[', item.number, ']',
-                               [&](size_t i) { print_value(find_item_type(unwrap(declared), i)); });
+                print_elements('[', item.number, ']', [&](size_t i) {
+                    print_value(find_item_type(unwrap_optional(declared), i));
+                });
                 break;
-            case Item::kMap: print_map(item.number, unwrap(declared)); break;
+            case Item::kMap: print_map(item.number, unwrap_optional(declared)); break;
         }
     }
 

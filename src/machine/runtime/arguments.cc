@@ -50,7 +50,7 @@ class MeaningHasher {
   private:
     // `type` is null if it is unknown. The seeds 1 to 8 distinguish the kinds of value.
     uint64_t hash_value(Reader& reader, const schema::Type* type) {
-        if (type && type->kind == Kind::optional) type = type->items[0];
+        type = unwrap_optional(type);
         const detail::Nesting nesting(depth_);
         const Item item = reader.read();
         switch (item.type) {

@@ -17,17 +17,6 @@ using detail::Nesting;
 using detail::Reader;
 using detail::Writer;
 
-const Type& unwrap_optional(const Type& type) {
-    return type.kind == Kind::optional ? *type.items[0] : type;
-}
-
-// Returns the type of the element at `position` in a list or a tuple, or null.
-const Type* find_element_type(const Type& type, size_t position) {
-    if (type.kind == Kind::list) return type.items[0];
-    return type.kind == Kind::tuple && position < type.items.size() ? type.items[position]
-                                                                    : nullptr;
-}
-
 // ---- Comparing types
 
 // Fails unless `target` has every value of `source` with the same meaning, apart from its parts.
@@ -182,14 +171,14 @@ std::string find_omitted_field(Reader& reader, const Type* declared_older,
         reader.skip();
         return {};
     }
-    const Type &older = unwrap_optional(*declared_older), &newer = unwrap_optional(*declared_newer);
+    const Type &older = *unwrap_optional(declared_older), &newer = *unwrap_optional(declared_newer);
     const Nesting nesting(reader.depth);
     std::set<std::string_view> given;
     std::string omitted;
     for (size_t i = 0, count = reader.read_size(item_type); i < count && omitted.empty(); ++i) {
         if (item_type == Item::kArray) {
-            omitted = find_omitted_field(reader, find_element_type(older, i),
-                                         find_element_type(newer, i));
+            omitted =
+                find_omitted_field(reader, find_item_type(&older, i), find_item_type(&newer, i));
         } else if (older.kind == Kind::map && newer.kind == Kind::map) {
             for (size_t part = 0; part < 2 && omitted.empty(); ++part)
                 omitted = find_omitted_field(reader, older.items[part], newer.items[part]);
@@ -212,7 +201,7 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
     const Item::Type item_type = reader.peek_type();
     if (!declared || (item_type != Item::kArray && item_type != Item::kMap))
         return void(writer.buffer() += reader.skip());
-    const Type& type = unwrap_optional(*declared);
+    const Type& type = *unwrap_optional(declared);
     const Nesting nesting(reader.depth);
     const bool is_array = item_type == Item::kArray;
     size_t count = reader.read_size(item_type);
@@ -221,7 +210,7 @@ void write_with_defaults(Reader& reader, const Type* declared, Writer& writer) {
     for (size_t i = 0; i < count; ++i) {
         const Type* inner = nullptr;
         if (is_array) {
-            inner = find_element_type(type, i);
+            inner = find_item_type(&type, i);
         } else if (type.kind == Kind::map) {
             write_with_defaults(reader, type.items[0], elements);
             inner = type.items[1];

@@ -24,29 +24,30 @@ void require(bool is_valid, const char* problem) {
     if (!is_valid) throw EncodingError(problem);
 }
 
-// Calls `read_value` with each key of a map. The function returns false for a key that it does not
+// Calls `read_value` with each key of a map. The function reads nothing for a key that it does not
 // know, whose value is then skipped.
 template <typename ReadValue> void read_map(Reader& reader, const ReadValue& read_value) {
     for (size_t count = reader.read_size(Item::kMap); count > 0; --count) {
-        if (!read_value(reader.read_string())) reader.skip();
+        const std::string_view key = reader.read_string();
+        const size_t unread_bytes = reader.rest().size();
+        read_value(key);
+        if (reader.rest().size() == unread_bytes) reader.skip();
     }
 }
 
 template <typename T, typename ReadElement>
-bool read_list(Reader& reader, std::vector<T>& list, const ReadElement& read_element) {
+void read_list(Reader& reader, std::vector<T>& list, const ReadElement& read_element) {
     for (size_t count = reader.read_size(Item::kArray); count > 0; --count)
         list.push_back(read_element());
-    return true;
 }
 
-bool read_text(Reader& reader, std::string& text) {
+void read_text(Reader& reader, std::string& text) {
     text = reader.read_string();
     require(detail::is_utf8(text), "a name or a description is not UTF-8");
-    return true;
 }
 
-bool read_names(Reader& reader, std::vector<std::string>& names) {
-    return read_list(reader, names, [&reader] { return std::string(reader.read_string()); });
+void read_names(Reader& reader, std::vector<std::string>& names) {
+    read_list(reader, names, [&reader] { return std::string(reader.read_string()); });
 }
 
 uint64_t read_number(Reader& reader) {
@@ -66,7 +67,7 @@ Enumerator read_enumerator(Reader& reader) {
     Enumerator enumerator;
     read_map(reader, [&](std::string_view key) {
         if (key == "value") enumerator.value = reader.skip();
-        return key == "value" || (key == "name" && read_text(reader, enumerator.name));
+        if (key == "name") read_text(reader, enumerator.name);
     });
     const Item::Type type = Reader(enumerator.value).peek_type();
     require(type == Item::kUnsigned || type == Item::kNegative || type == Item::kString,
@@ -79,10 +80,9 @@ Refusal read_refusal(Reader& reader) {
     Refusal refusal;
     uint64_t code = refusal.http_status;
     read_map(reader, [&](std::string_view key) {
-        if (key == "name") return read_text(reader, refusal.name);
-        if (key == "doc") return read_text(reader, refusal.doc);
+        if (key == "name") read_text(reader, refusal.name);
+        if (key == "doc") read_text(reader, refusal.doc);
         if (key == "http_status") code = read_number(reader);
-        return key == "http_status";
     });
     if (code / 100 != 4 || code == 401 || code == 407 || code == 408 || code == 421)
         throw EncodingError("the refusal '" + refusal.name + "' has the HTTP status " +
@@ -117,6 +117,17 @@ void check_type(const Type& type) {
 
 std::string_view name_kind(Kind kind) { return kKindNames[size_t(kind)]; }
 
+const Type* unwrap_optional(const Type* type) {
+    return type && type->kind == Kind::optional ? type->items[0] : type;
+}
+
+const Type* find_item_type(const Type* type, size_t position) {
+    if (type && type->kind == Kind::list) return type->items[0];
+    return type && type->kind == Kind::tuple && position < type->items.size()
+               ? type->items[position]
+               : nullptr;
+}
+
 std::string_view Field::implied_value() const {
     const bool is_nil = !has_default && !is_required && type->kind == Kind::optional;
     return is_nil ? "\xc0" : std::string_view(default_value);
@@ -131,18 +142,16 @@ Schema::Schema(std::string_view bytes) : bytes_(bytes) {
     require(bytes.size() <= kMaxSchemaBytes, "the schema exceeds 256 KiB");
     Reader reader(bytes_);
     read_map(reader, [&](std::string_view key) {
-        if (key == "refusals")
-            return read_list(reader, refusals_, [&] { return read_refusal(reader); });
+        if (key == "refusals") read_list(reader, refusals_, [&] { return read_refusal(reader); });
         if (key == "state") state_ = read_reference(reader);
         if (key == "methods") read_list(reader, methods_, [&] { return read_method(reader); });
-        if (key == "handlers") return read_names(reader, handlers_);
-        if (key == "discards") return read_names(reader, discards_);
-        if (key != "types") return key == "state" || key == "methods";
+        if (key == "handlers") read_names(reader, handlers_);
+        if (key == "discards") read_names(reader, discards_);
+        if (key != "types") return;
         const size_t count = reader.read_size(Item::kArray);
         require(types_.empty() && count <= kMaxTypes, "the schema has too many types");
         types_.resize(count);
         for (Type& type : types_) read_type(reader, type);
-        return true;
     });
     reader.require_end();
     require(state_ && state_->kind == Kind::structure, "the state is not a struct");
@@ -163,13 +172,12 @@ const Type* Schema::read_reference(Reader& reader) const {
 Field Schema::read_field(Reader& reader) const {
     Field field;
     read_map(reader, [&](std::string_view key) {
-        if (key == "name") return read_text(reader, field.name);
+        if (key == "name") read_text(reader, field.name);
         if (key == "type") field.type = read_reference(reader);
         if (key == "has_default") field.has_default = reader.skip() == "\xc3";
         if (key == "has_default") field.is_required = !field.has_default;
         if (key == "default") field.default_value = reader.read_string();
         if (key == "may_be_absent") field.may_be_absent = reader.skip() == "\xc3";
-        return key == "type" || key == "may_be_absent" || key == "has_default" || key == "default";
     });
     require(field.type, "a field has no type");
     return field;
@@ -177,21 +185,18 @@ Field Schema::read_field(Reader& reader) const {
 
 void Schema::read_type(Reader& reader, Type& type) const {
     read_map(reader, [&](std::string_view key) {
-        if (key == "name") return read_text(reader, type.name);
-        if (key == "doc") return read_text(reader, type.doc);
-        if (key == "format") return read_text(reader, type.format);
-        if (key == "items")
-            return read_list(reader, type.items, [&] { return read_reference(reader); });
-        if (key == "fields")
-            return read_list(reader, type.fields, [&] { return read_field(reader); });
+        if (key == "name") read_text(reader, type.name);
+        if (key == "doc") read_text(reader, type.doc);
+        if (key == "format") read_text(reader, type.format);
+        if (key == "items") read_list(reader, type.items, [&] { return read_reference(reader); });
+        if (key == "fields") read_list(reader, type.fields, [&] { return read_field(reader); });
         if (key == "values")
-            return read_list(reader, type.enumerators, [&] { return read_enumerator(reader); });
+            read_list(reader, type.enumerators, [&] { return read_enumerator(reader); });
         if (key == "kind") type.kind = read_kind(reader);
         if (key == "min") type.min = int64_t(read_number(reader));
         if (key == "max") type.max = read_number(reader);
         if (key == "mask") type.mask = read_number(reader);
         if (key == "bits") type.bits = read_number(reader);
-        return key == "kind" || key == "min" || key == "max" || key == "mask" || key == "bits";
     });
 }
 
@@ -199,14 +204,13 @@ Method Schema::read_method(Reader& reader) const {
     Method method;
     method.parameters.kind = Kind::tuple;
     read_map(reader, [&](std::string_view key) {
-        if (key == "name") return read_text(reader, method.name);
-        if (key == "doc") return read_text(reader, method.doc);
+        if (key == "name") read_text(reader, method.name);
+        if (key == "doc") read_text(reader, method.doc);
         if (key == "parameters")
-            return read_list(reader, method.parameters.fields, [&] { return read_field(reader); });
+            read_list(reader, method.parameters.fields, [&] { return read_field(reader); });
         if (key == "result") method.result = read_reference(reader);
         if (key == "is_query") method.is_query = reader.skip() == "\xc3";
         if (key == "is_internal") method.is_internal = reader.skip() == "\xc3";
-        return key == "result" || key == "is_query" || key == "is_internal";
     });
     require(method.result, "a method has no result type");
     method.parameters.name = method.name;

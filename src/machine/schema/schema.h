@@ -90,6 +90,11 @@ struct Type {
     const Field* find_field(std::string_view field_name) const;
 };
 
+// Returns the inner type of an optional, and otherwise `type`, which may be null.
+const Type* unwrap_optional(const Type* type);
+// Returns the type of the element at `position` in a list or a tuple, or null. `type` may be null.
+const Type* find_item_type(const Type* type, size_t position);
+
 struct Method {
     std::string name;
     // A tuple of the parameters' types, whose `fields` describe the same parameters.
