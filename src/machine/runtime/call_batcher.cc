@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "machine/runtime/handle_helpers.h"
 #include "machine/runtime/protocol.h"
 
 namespace assent::machine {
@@ -40,17 +41,10 @@ void CallBatcher::resolve_method(PendingCall& call) const {
     call.flags = found->second.flags();
 }
 
-assent_cluster_id_t CallBatcher::read_cluster() const {
-    assent_state_t state{};
-    state.size = sizeof state;
-    (void)assent_state_get(options_.handle, &state);
-    return state.cluster;
-}
-
 // A restored group may never reach the index.
 uint64_t CallBatcher::find_own_index() {
     if (!own_index_) return 0;
-    const assent_cluster_id_t cluster = read_cluster();
+    const assent_cluster_id_t cluster = read_cluster(options_.handle);
     const bool is_known = cluster.high || cluster.low;
     if (is_known && (cluster.high != own_cluster_.high || cluster.low != own_cluster_.low))
         own_index_ = 0;
@@ -183,7 +177,7 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     if (lane.sent.empty()) return;  // See cancel().
     if (reply->outcome == ASSENT_CONFIRMED) {
         self.own_index_ = lane.confirmed_index = reply->index;
-        self.own_cluster_ = self.read_cluster();
+        self.own_cluster_ = read_cluster(self.options_.handle);
     }
     lane.last_failure = reply->error == CS_OK ? "" : reply->reason;
     // A confirmed write also has its result if an acknowledgement is missing.
@@ -228,9 +222,8 @@ void CallBatcher::fetch_remaining_results(Lane& lane) {
     query_.mutable_results()->set_index(lane.confirmed_index);
     query_.mutable_results()->set_first(lane.received_count);
     query_.SerializeToString(&encoded_request_);
-    const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(lane.sent.back()->deadline -
-                                                                      lib::Clock::now());
-    submit(lane, ASSENT_READ_LINEARIZABLE, uint32_t(std::max<int64_t>(timeout.count(), 1)));
+    const int timeout_ms = std::max(lib::milliseconds_until(lane.sent.back()->deadline), 1);
+    submit(lane, ASSENT_READ_LINEARIZABLE, uint32_t(timeout_ms));
 }
 
 void CallBatcher::await_resumption(Lane& lane) {

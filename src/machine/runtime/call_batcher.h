@@ -103,7 +103,6 @@ class CallBatcher {
         bool can_send() const { return sent.empty() && !queued.empty(); }
     };
 
-    assent_cluster_id_t read_cluster() const;
     Lane& select_lane(const PendingCall& call);
     // Moves the calls for the next request to `lane.sent`, and fails those that have expired.
     void take_batch(Lane& lane, lib::Time now);

@@ -42,11 +42,6 @@ StateMachine& Checkpointer::load_checkpoint() {
                       checkpoint.integrity().error(), directory_.quarantine());
         return machine_;
     }
-    load_file(checkpoint);
-    return machine_;
-}
-
-void Checkpointer::load_file(const MappedCheckpoint& checkpoint) {
     const pb::CheckpointHeader& header = checkpoint.header();
     if (header.group() != group_) {
         throw FatalError(
@@ -61,6 +56,7 @@ void Checkpointer::load_file(const MappedCheckpoint& checkpoint) {
     cluster_ = {header.cluster_high(), header.cluster_low()};
     durable_index_ = header.index();
     has_checkpoint_ = true;
+    return machine_;
 }
 
 pb::CheckpointHeader Checkpointer::make_header(uint64_t index,
@@ -79,6 +75,14 @@ void Checkpointer::start_job(Job& job, uint64_t index, int fd, const ForkedJob::
     job.index = index;
     job.process.emplace(machine_.type().fork, std::initializer_list<int>{fd}, work);
     next_tick_ = std::min(next_tick_, lib::Clock::now() + kJobPollInterval);
+}
+
+void Checkpointer::start_saving_job(Job& job, int fd) {
+    const uint64_t index = machine_.applied_index();
+    start_job(job, index, fd, [this, index, fd] {
+        const auto save = [this](const Sink& sink) { machine_.save(sink); };
+        return ForkedJob::Summary{write_checkpoint(fd, make_header(index, cluster_), save)};
+    });
 }
 
 void Checkpointer::tick(lib::Time now) {
@@ -264,12 +268,7 @@ void Checkpointer::start_capture(uint64_t id) try {
     constexpr std::chrono::minutes kLifetime{5};
     capture_job_.process.reset();
     capture_ = {id, directory_.open_unnamed_file(), 0, lib::Clock::now() + kLifetime};
-    const uint64_t index = machine_.applied_index();
-    start_job(capture_job_, index, capture_.file.get(), [this, index] {
-        return ForkedJob::Summary{
-            write_checkpoint(capture_.file.get(), make_header(index, cluster_),
-                             [this](const Sink& sink) { machine_.save(sink); })};
-    });
+    start_saving_job(capture_job_, capture_.file.get());
 } catch (const FatalError& error) {
     logger_.write(LOG_ERR, "cannot capture the state: {}", error.what());
 }
@@ -303,12 +302,7 @@ void Checkpointer::start_snapshot(uint64_t token, int fd) {
     cancel_snapshot("a newer snapshot was requested");
     snapshot_token_ = token;
     snapshot_fd_ = fd;
-    const uint64_t index = machine_.applied_index();
-    start_job(snapshot_job_, index, fd, [this, index, fd] {
-        return ForkedJob::Summary{
-            write_checkpoint(fd, make_header(index, cluster_),
-                             [this](const Sink& sink) { machine_.save(sink); })};
-    });
+    start_saving_job(snapshot_job_, fd);
 }
 
 void Checkpointer::finish_snapshot(const ForkedJob::Outcome& outcome) {

@@ -88,7 +88,6 @@ class Checkpointer {
 
     // Loads the checkpoint, if there is one, and returns `machine_`.
     StateMachine& load_checkpoint();
-    void load_file(const MappedCheckpoint& checkpoint);
     // Replaces the checkpoint with the current state. Failures are logged.
     void save_synchronously(const assent_cluster_id_t& cluster);
     // Returns whether the writes since the last digest or checkpoint call for a digest.
@@ -104,6 +103,8 @@ class Checkpointer {
     Result<void> install_snapshot(int fd, uint64_t index, const assent_cluster_id_t& cluster);
     pb::CheckpointHeader make_header(uint64_t index, const assent_cluster_id_t& cluster) const;
     void start_job(Job& job, uint64_t index, int fd, const ForkedJob::Work& work);
+    // Starts a job that writes the current state to the empty file `fd`.
+    void start_saving_job(Job& job, int fd);
     bool is_checkpoint_due() const;
     void start_checkpoint(lib::Time now);
     void finish_checkpoint(const ForkedJob::Outcome& outcome, lib::Time now);

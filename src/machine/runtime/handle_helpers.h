@@ -38,6 +38,13 @@ class QueryScope {
     const int exception_count_ = std::uncaught_exceptions();
 };
 
+inline assent_cluster_id_t read_cluster(assent_handle_t handle) {
+    assent_state_t state{};
+    state.size = sizeof state;
+    (void)assent_state_get(handle, &state);
+    return state.cluster;
+}
+
 // Returns a random client ID other than 0.
 inline uint64_t generate_client_id() {
     uint64_t id = 0;

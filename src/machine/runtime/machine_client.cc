@@ -159,7 +159,12 @@ void MachineClient::start_call(const assent_call_t& call, assent_result_fn_t don
 void MachineClient::call_and_wait(const assent_call_t& call, assent_result_fn_t done, void* user) {
     require_ability_to_wait();
     const CallPtr pending = make_call(call);
-    if (!try_local_query(*pending)) complete_call(pending);
+    if (!try_local_query(*pending)) {
+        Lock lock(mutex_);
+        enqueue(pending);
+        // The wait needs no limit of its own, because every request has a timeout.
+        wait(lock, lib::kNever, [&pending] { return pending->is_finished; });
+    }
     deliver_result(*pending, done, user);
 }
 
@@ -188,12 +193,10 @@ uint64_t MachineClient::begin_join(uint32_t timeout_ms) {
     const auto listener = [this, pending](assent_handle_t handle,
                                           const assent_member_event_t& event) {
         PendingCall& call = *pending;
-        assent_state_t state{};
-        state.size = sizeof state;
-        (void)assent_state_get(handle, &state);
+        const assent_cluster_id_t cluster = read_cluster(handle);
         const Lock lock(mutex_);
         if (event.kind == ASSENT_EVENT_JOINED) {
-            batcher_.mark_joined(call.index = event.index, state.cluster);
+            batcher_.mark_joined(call.index = event.index, cluster);
             membership_ = pending;
             expulsion_.clear();
         } else if (call.is_finished) {
@@ -244,13 +247,6 @@ void MachineClient::abandon(uint64_t number) {
         ticket.call->result.status() == ASSENT_CALL_OK)
         member_thread_.swap(ticket.member_thread);
     if (ticket.member_thread && !std::exchange(ticket.call->is_finished, true)) report_membership();
-}
-
-// The wait needs no limit of its own, because every request has a timeout.
-void MachineClient::complete_call(const CallPtr& call) {
-    Lock lock(mutex_);
-    enqueue(call);
-    wait(lock, lib::kNever, [&call] { return call->is_finished; });
 }
 
 // ---- Watches

@@ -66,8 +66,6 @@ class MachineClient {
     void handle_finished(CallPtr call);
     // Passes `expulsion_` to the watches, unless a join is in progress.
     void report_membership();
-    // Sends `call` and waits until it is finished.
-    void complete_call(const CallPtr& call);
 
     // Sends calls and receives replies until `is_done` returns true, the time `until` has come or
     // the client is cancelled.

@@ -56,14 +56,12 @@ Result<void> check_control(const pb::MachineWrite& write, const Sender& sender) 
     return Error{"the announced schema is invalid: " + make_printable(error.what())};
 }
 
-// Runs a callback of `type`, and returns its status.
-template <typename Callback, typename... Args>
-assent_call_status_t run_callback(const assent_machine_type_t& type, Callback callback,
-                                  Args... args) {
-    if (!type.status) return callback(args...);
-    *type.status = ASSENT_CALL_FATAL;
-    callback(args...);
-    return *type.status;
+// Runs a callback of `type` with `output` as its last argument, and completes that output.
+void run_callback(const assent_machine_type_t& type, assent_output output, auto callback,
+                  auto... args) {
+    if (type.status) *type.status = ASSENT_CALL_FATAL;
+    const assent_call_status_t status = callback(args..., &output);
+    output.finish(type.status ? *type.status : status);
 }
 
 // The message is left out, because a new version may reword it.
@@ -146,9 +144,8 @@ void StateMachine::execute(size_t method, std::string_view arguments, const Call
     const std::chrono::nanoseconds start = read_stopwatch();
     const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
     if (completed) arguments = *completed;
-    assent_output output(result);
-    output.finish(run_callback(type(), type().execute, object_, method, arguments.data(),
-                               arguments.size(), &context, &output));
+    run_callback(type(), assent_output(result), type().execute, object_, method, arguments.data(),
+                 arguments.size(), &context);
     Counters& counters = counters_[method];
     ++counters.calls;
     if (result.status() != ASSENT_CALL_OK) ++counters.errors;
@@ -214,9 +211,8 @@ void StateMachine::check_arguments(size_t method, std::string_view arguments,
                                    pb::MachineResult& result) {
     const std::optional<std::string> completed = versions_.complete_arguments(method, arguments);
     if (completed) arguments = *completed;
-    assent_output output(result);
-    output.finish(run_callback(type(), type().check_arguments, object_, method, arguments.data(),
-                               arguments.size(), &output));
+    run_callback(type(), assent_output(result), type().check_arguments, object_, method,
+                 arguments.data(), arguments.size());
 }
 
 void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
@@ -454,8 +450,7 @@ void StateMachine::run_handler(const char* name, decltype(assent_machine_type_t:
     context.seed = start.seed();
     context.machine = this;
     pb::MachineResult result;
-    assent_output output(result);
-    output.finish(run_callback(type(), callback, object_, &context, &output));
+    run_callback(type(), assent_output(result), callback, object_, &context);
     if (result.status() != ASSENT_CALL_OK)
         throw FatalError(fmt::format("{} stopped: {}", name, result.message()),
                          CS_ERR_NOT_SUPPORTED);
@@ -818,8 +813,7 @@ void StateMachine::report_event(const pb::MachineState::Member& member,
     constexpr const char* kNames[] = {"", "client joined", "client left", "node joined",
                                       "node left"};
     const bool has_run = run_step("event", kNames[event], result, [&] {
-        assent_output output(result);
-        output.finish(run_callback(type(), type().handle_event, object_, event, &context, &output));
+        run_callback(type(), assent_output(result), type().handle_event, object_, event, &context);
     });
     if (has_run && result.status() != ASSENT_CALL_OK)
         report_failure(ASSENT_FAULT_METHOD_FAILED,
@@ -834,7 +828,7 @@ void StateMachine::update_member_views() {
 
 // ---- Saving and loading
 
-pb::MachineState StateMachine::export_tables(bool includes_results) const {
+pb::MachineState StateMachine::export_tables() const {
     pb::MachineState state;
     for (const auto& [client, member] : members_) *state.add_members() = member;
     for (const auto& [name, timer] : timers_.by_name()) {
@@ -845,18 +839,12 @@ pb::MachineState StateMachine::export_tables(bool includes_results) const {
         saved.mutable_call()->set_method(method_name(timer.method));
         saved.mutable_call()->set_arguments(timer.arguments);
     }
-    if (includes_results) {
-        kept_results_.save(state);
-    } else {
-        state.set_key_digest(kept_results_.digest());
-    }
     return state;
 }
 
 void StateMachine::save_object(const Sink& sink) {
     pb::MachineResult result;
-    assent_output output(result, &sink);
-    output.finish(run_callback(type(), type().save, object_, &output));
+    run_callback(type(), assent_output(result, &sink), type().save, object_);
     if (result.status() != ASSENT_CALL_OK)
         throw FatalError("the application cannot save its state: " + result.message());
     save_warning_ = result.message();
@@ -872,7 +860,8 @@ void StateMachine::save_with(const pb::MachineState& state, const Sink& sink) {
 }
 
 void StateMachine::save(const Sink& sink) {
-    pb::MachineState state = export_tables(true);
+    pb::MachineState state = export_tables();
+    kept_results_.save(state);
     state.set_format(kStateFormat);
     versions_.save(state);
     interfaces_.save(state);
@@ -890,9 +879,11 @@ void StateMachine::save(const Sink& sink) {
 }
 
 StateMachine::Digest StateMachine::compute_digest() {
+    pb::MachineState state = export_tables();
+    state.set_key_digest(kept_results_.digest());
     StreamHash hash;
     uint64_t size = 0;
-    save_with(export_tables(false), [&](std::string_view bytes) {
+    save_with(state, [&](std::string_view bytes) {
         hash.add(bytes);
         size += bytes.size();
     });
@@ -950,8 +941,7 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
 
 void StateMachine::load_object(std::string_view bytes) {
     pb::MachineResult result;
-    assent_output output(result);
-    output.finish(run_callback(type(), type().load, object_, bytes.data(), bytes.size(), &output));
+    run_callback(type(), assent_output(result), type().load, object_, bytes.data(), bytes.size());
     if (result.status() == ASSENT_CALL_OK) return;
     throw FatalError(fmt::format("the application cannot load the saved state: {}. Check that the "
                                  "class of version {} has not changed since the state was saved",

@@ -284,8 +284,8 @@ class StateMachine {
     void report_event(const pb::MachineState::Member& member, assent_member_reason_t reason);
     void update_member_views();
 
-    // Returns the members, the timers and the idempotency keys.
-    pb::MachineState export_tables(bool includes_results) const;
+    // Returns the members and the timers.
+    pb::MachineState export_tables() const;
     void save_object(const Sink& sink);
     void save_with(const pb::MachineState& state, const Sink& sink);
     void load_object(std::string_view bytes);
