@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <span>
 #include <utility>
 
 #include "client/cpg/daemon_queries.h"

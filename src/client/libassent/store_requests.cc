@@ -1,6 +1,5 @@
 #include "client/libassent/store_requests.h"
 
-#include <algorithm>
 #include <bitset>
 #include <memory>
 

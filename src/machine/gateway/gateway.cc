@@ -5,9 +5,6 @@
 #include <gnutls/gnutls.h>
 #include <strings.h>
 
-#include <cerrno>
-#include <cstring>
-
 #include "common/base/files.h"
 #include "common/base/hex.h"
 #include "common/net/token_key.h"

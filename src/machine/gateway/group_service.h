@@ -1,7 +1,6 @@
 // Serves the HTTP requests for one group through the local assentd. Not thread-safe.
 #pragma once
 
-#include <chrono>
 #include <set>
 
 #include "client/libassent/client.h"

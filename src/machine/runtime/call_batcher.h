@@ -15,9 +15,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
-#include <optional>
 #include <string>
-#include <vector>
 
 #include "client/libassent/reactor.h"
 #include "machine/runtime/output.h"

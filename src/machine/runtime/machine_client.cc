@@ -3,7 +3,6 @@
 #include <poll.h>
 
 #include "common/status/causes.h"
-#include "machine/runtime/protocol.h"
 
 namespace assent::machine {
 

@@ -7,7 +7,6 @@
 // synced, so a power failure can leave an older record, which is still correct.
 #pragma once
 
-#include <optional>
 #include <string>
 
 #include "common/base/fd.h"

@@ -8,7 +8,6 @@
 // whose coordinator is the ledger. The class is deterministic, and not thread-safe.
 #pragma once
 
-#include <optional>
 #include <set>
 #include <string>
 
