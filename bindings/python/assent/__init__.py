@@ -21,6 +21,7 @@ import sys
 import traceback
 import warnings
 from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from contextlib import suppress
 from ctypes import (
     CFUNCTYPE,
@@ -35,21 +36,8 @@ from ctypes import (
     c_void_p,
 )
 from dataclasses import dataclass, field
-from functools import partial
-from types import TracebackType
-from typing import (
-    Any,
-    AsyncIterator,
-    Awaitable,
-    Callable,
-    Coroutine,
-    Generator,
-    Iterable,
-    Optional,
-    Type,
-    TypeVar,
-    Union,
-)
+from functools import cache, partial
+from typing import Any, Optional, TypeVar, Union
 
 if sys.version_info < (3, 11):
     raise ImportError(
@@ -645,7 +633,8 @@ class _Model(ctypes.Structure):
 _LIBRARY_DIRECTORY = ""
 
 
-def _load() -> ctypes.CDLL:
+@cache
+def _library() -> ctypes.CDLL:
     default = os.path.join(_LIBRARY_DIRECTORY, "libassent.so.1")
     try:
         lib = ctypes.CDLL(os.environ.get("ASSENT_LIBRARY", default))
@@ -674,7 +663,6 @@ def _load() -> ctypes.CDLL:
         "watch": [h, c_char_p, _WatchFn, c_void_p, POINTER(c_uint64)],
         "unwatch": [h, c_uint64],
         "application_attach": [h, c_uint64, POINTER(_Cluster)],
-        "application_detach": [h],
         "accept": [h, c_uint64],
         "reject": [h, c_uint64, c_char_p],
         "applied": [h, c_uint64, c_uint64, c_char_p, size],
@@ -688,16 +676,6 @@ def _load() -> ctypes.CDLL:
         function.restype = c_int
     lib.assent_error_detail.restype = lib.assent_cause_name.restype = c_char_p
     return lib
-
-
-_lib: Optional[ctypes.CDLL] = None
-
-
-def _library() -> ctypes.CDLL:
-    global _lib
-    if _lib is None:
-        _lib = _load()
-    return _lib
 
 
 def _name_cause(cause: int) -> str:
@@ -995,12 +973,7 @@ class _Handle:
         self._open()
         return self
 
-    async def __aexit__(
-        self,
-        kind: Optional[Type[BaseException]],
-        value: Optional[BaseException],
-        trace: Optional[TracebackType],
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._ended is not None and self._ended.done() and not self._ended.cancelled():
             self._ended.exception()  # marks the exception as retrieved
         self.close()
@@ -1071,7 +1044,10 @@ class Client(_Handle):
         # Wake the requests that wait for room, so that they fail with BAD_HANDLE.
         self._has_room.set()
 
-    async def _request(self, call: Callable[[int], int], needs_application: bool = True) -> Reply:
+    async def _request(
+        self, function: Callable[..., int], *arguments: Any, needs_application: bool = True
+    ) -> Reply:
+        """Calls `function` with the handle, `arguments` and a callback, and awaits the reply."""
         application = _ordered_tasks.get(aio.current_task()) if _ordered_tasks else None
         if needs_application and application == (self._model.group, self._model.address):
             raise LibraryError(
@@ -1085,7 +1061,7 @@ class Client(_Handle):
         async with self._submit_order:
             while True:
                 self._has_room.clear()
-                error = call(number)
+                error = function(self._handle, *arguments, self._done, number)
                 if error != ErrorCode.TRY_AGAIN:
                     break
                 await self._has_room.wait()  # the queue is full, so nothing was submitted
@@ -1095,6 +1071,12 @@ class Client(_Handle):
         self._pending[number] = future
         return await future
 
+    async def _ask_daemon(self, function: Callable[..., int], timeout_ms: int) -> Reply:
+        reply = await self._request(function, timeout_ms, needs_application=False)
+        if not reply.ok:
+            raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
+        return reply
+
     async def write(self, data: bytes, timeout_ms: int = 0, acks: Optional[Acks] = None) -> Reply:
         """Requests a write and returns its outcome. Concurrent writes of one client take effect in
         the order in which their coroutines started: see "Sender order" in assent_write(3).
@@ -1103,20 +1085,14 @@ class Client(_Handle):
         lists them in `receipts`. If one is missing, the outcome is CONFIRMED and the code is 113.
         See assent_write_acked(3).
         """
-        submit = partial(_library().assent_write, self._handle, data, len(data))
-        if acks is not None:
-            submit = partial(_library().assent_write_acked, *submit.args, byref(_acks(acks)))
-        return await self._request(lambda n: int(submit(timeout_ms, self._done, n)))
+        if acks is None:
+            return await self._request(_library().assent_write, data, len(data), timeout_ms)
+        arguments = data, len(data), byref(_acks(acks)), timeout_ms
+        return await self._request(_library().assent_write_acked, *arguments)
 
     async def identity(self, timeout_ms: int = 0) -> WriteId:
         """Returns a new client ID for write_as(), with sequence 1. Save it durably before use."""
-        reply = await self._request(
-            lambda n: int(_library().assent_identity(self._handle, timeout_ms, self._done, n)),
-            needs_application=False,
-        )
-        if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
-        return reply.id
+        return (await self._ask_daemon(_library().assent_identity, timeout_ms)).id
 
     async def write_as(
         self, id: WriteId, data: bytes, first_unanswered: int = 0, timeout_ms: int = 0
@@ -1125,20 +1101,8 @@ class Client(_Handle):
         and receive the outcome of the first attempt. See assent_write_as(3) for the rules.
         """
         write_id = _WriteId(id.creation_index, id.random, id.sequence)
-        return await self._request(
-            lambda n: int(
-                _library().assent_write_as(
-                    self._handle,
-                    byref(write_id),
-                    first_unanswered,
-                    data,
-                    len(data),
-                    timeout_ms,
-                    self._done,
-                    n,
-                )
-            )
-        )
+        arguments = byref(write_id), first_unanswered, data, len(data), timeout_ms
+        return await self._request(_library().assent_write_as, *arguments)
 
     async def read(
         self,
@@ -1148,32 +1112,18 @@ class Client(_Handle):
         timeout_ms: int = 0,
     ) -> Reply:
         """Sends a query to the application. See assent_read(3)."""
-        return await self._request(
-            lambda n: int(
-                _library().assent_read(
-                    self._handle, level, index, query, len(query), timeout_ms, self._done, n
-                )
-            )
-        )
+        arguments = level, index, query, len(query), timeout_ms
+        return await self._request(_library().assent_read, *arguments)
 
     async def status(self, timeout_ms: int = 0) -> Status:
         """Returns the group's status. Raises LibraryError if the daemon does not answer."""
-        reply = await self._request(
-            lambda n: int(_library().assent_status(self._handle, timeout_ms, self._done, n)),
-            needs_application=False,
-        )
-        if not reply.ok:
-            raise LibraryError(reply.error, reply.reason, reply.exit_code, reply.cause)
+        reply = await self._ask_daemon(_library().assent_status, timeout_ms)
         return Status(reply.exit_code == 0, reply.exit_code, reply.reason, json.loads(reply.data))
 
     async def outcome(self, id: WriteId, timeout_ms: int = 0) -> Reply:
         """Returns the outcome of an earlier write. See assent_outcome(3)."""
         write_id = _WriteId(id.creation_index, id.random, id.sequence)
-        return await self._request(
-            lambda n: int(
-                _library().assent_outcome(self._handle, byref(write_id), timeout_ms, self._done, n)
-            )
-        )
+        return await self._request(_library().assent_outcome, byref(write_id), timeout_ms)
 
     def _on_watch_event(self, _handle: int, watched: Any, user: int) -> None:
         w, queue = watched.contents, self._watches[user]

@@ -88,13 +88,13 @@ class _Session(Client):
     async def perform(self, request: _Request[_R]) -> _R:
         function = getattr(_store_library(), "assent_" + request.name)
 
-        def submit(token: int) -> int:
-            error = int(function(self._handle, *request.arguments, 0, self._done, token))
+        def submit(*arguments: Any) -> int:
+            error = int(function(*arguments))
             if error != ErrorCode.TRY_AGAIN:
                 _check_call(error)
             return error
 
-        return request.decode(_check_reply(await self._request(submit)))
+        return request.decode(_check_reply(await self._request(submit, *request.arguments, 0)))
 
 
 class KeyWatch(_BaseWatch):
@@ -179,10 +179,7 @@ class Lock(_BaseLock):
         try:
             if loss:
                 raise loss
-            reply = await session._request(
-                lambda token: int(unlock(self._handle, lock_id, 0, session._done, token))
-            )
-            return reply.ok
+            return (await session._request(unlock, lock_id, 0)).ok
         except LibraryError:  # The store has been closed.
             return False
         finally:
