@@ -100,8 +100,6 @@ inline std::optional<Difference> find_difference(std::string_view first, std::st
                                                    : path + '[' + print_value(key) + ']';
             if (auto found = find_difference(pair.first, pair.second, inner)) return found;
         }
-    } else {
-        return whole;
     }
     return whole;
 }
