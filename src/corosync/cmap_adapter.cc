@@ -171,7 +171,8 @@ int Cmap::read_cluster(Cluster& cluster) {
     Section totem;
     int error = read_all("nodelist.", nodelist);
     // Read only selected keys, because the 'totem' section can contain corosync's secret key.
-    std::vector<std::string> keys = {"transport", "clear_node_high_bit"};
+    std::vector<std::string> keys = {"transport", "clear_node_high_bit", "cluster_name",
+                                     "crypto_cipher", "secauth"};
     for (uint32_t link = 0; link < kMaxLinks; ++link) keys.push_back(priority_key(link));
     for (size_t i = 0; i < keys.size() && error == CS_OK; ++i) {
         std::string value;
@@ -181,20 +182,8 @@ int Cmap::read_cluster(Cluster& cluster) {
     }
     if (error != CS_OK) return error;
     cluster = parse_nodelist(nodelist, totem);
-    error = read("totem.cluster_name", cluster.name);
-    return error == CS_OK || error == CS_ERR_NOT_EXIST ? read_encryption_enabled(cluster.encrypted)
-                                                       : error;
-}
-
-int Cmap::read_encryption_enabled(bool& encrypted) {
-    Section totem;
-    for (const char* key : {"transport", "crypto_cipher", "secauth"}) {
-        std::string value;
-        const int error = read(std::string("totem.") + key, value);
-        if (error == CS_OK) totem[key] = value;
-        if (error != CS_OK && error != CS_ERR_NOT_EXIST) return error;
-    }
-    encrypted = is_encryption_enabled(totem);
+    cluster.name = totem["cluster_name"];
+    cluster.encrypted = is_encryption_enabled(totem);
     return CS_OK;
 }
 

@@ -39,8 +39,6 @@ class Cmap {
     // Reads the nodelist, including the configured votes but not the resolved addresses. Does not
     // set `local`, because cmap loses the local node's position when a configuration reload fails.
     int read_cluster(Cluster& cluster);
-    // Sets `encrypted` to whether corosync encrypts its traffic.
-    int read_encryption_enabled(bool& encrypted);
     // Sets `present` to whether votequorum is configured as the quorum provider. Otherwise corosync
     // does not run the votequorum service.
     int read_votequorum(bool& present);

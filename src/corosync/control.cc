@@ -414,16 +414,14 @@ void Control::wait_for_events(int64_t now_us) {
             ? -1
             : std::clamp<int64_t>((deadline_us - now_us + 999) / 1000, 0, 60'000);
     if (::poll(fds, std::size(fds), int(timeout_ms)) <= 0) return;
-    dispatch(fds[1].fd, fds[1].revents,
-             [](Control& instance) { return instance.cmap_.dispatch(); });
-    dispatch(fds[2].fd, fds[2].revents,
-             [](Control& instance) { return instance.votequorum_.dispatch(); });
-    dispatch(fds[3].fd, fds[3].revents, [](Control& instance) { return instance.cfg_.dispatch(); });
+    dispatch(fds[1].revents, cmap_);
+    dispatch(fds[2].revents, votequorum_);
+    dispatch(fds[3].revents, cfg_);
 }
 
-void Control::dispatch(int fd, short revents, int (*call)(Control&)) {
-    if (fd < 0 || revents == 0 || state_ != State::connected) return;
-    const int error = call(*this);
+void Control::dispatch(short revents, auto& connection) {
+    if (revents == 0 || state_ != State::connected) return;
+    const int error = connection.dispatch();
     const bool hung_up = revents & (POLLHUP | POLLERR | POLLNVAL);
     if (hung_up || (error != CS_OK && classify_cs_error(error) != CsStatus::try_again))
         handle_connection_loss(hung_up ? int(CS_ERR_LIBRARY) : error);

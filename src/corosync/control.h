@@ -106,7 +106,7 @@ class Control : public std::enable_shared_from_this<Control> {
     void close_loop_handles();
     void close_thread_handles();
     void wait_for_events(int64_t now_us);
-    void dispatch(int fd, short revents, int (*call)(Control&));
+    void dispatch(short revents, auto& connection);
     // Logs a warning, unless it is identical to the previous warning.
     void warn_once(const std::string& subject, int cs_error);
     void close_all();

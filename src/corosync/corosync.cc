@@ -9,11 +9,9 @@ namespace assent {
 
 Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
     : loop_(loop), callbacks_(std::move(callbacks)) {
-    quorum_ = std::make_shared<Quorum>(
-        loop, [this](bool quorate, RingId ring) { callbacks_.on_quorum(quorate, ring); },
-        [this] { on_handle_failed(); });
+    quorum_ = std::make_shared<Quorum>(loop, callbacks_.on_quorum, [this] { on_handle_failed(); });
     ControlEvents events;
-    events.on_cluster = [this](const Cluster& cluster) { callbacks_.on_cluster(cluster); };
+    events.on_cluster = callbacks_.on_cluster;
     events.on_connected = [this] {
         connected_ = true;
         callbacks_.on_connected();
@@ -27,9 +25,7 @@ Corosync::Corosync(Loop& loop, CorosyncCallbacks callbacks)
         set_device(settings, std::move(connection));
     };
     events.on_release = [this] { release_handles(false); };
-    events.on_shutdown = [this](std::function<void()> allow) {
-        callbacks_.on_shutdown(std::move(allow));
-    };
+    events.on_shutdown = callbacks_.on_shutdown;
     control_ = std::make_shared<Control>(loop, std::move(events), quorum_, lifetime_.make_handle());
 }
 

@@ -55,9 +55,7 @@ void totem_confchg_callback(cpg_handle_t handle, cpg_ring_id ring, uint32_t coun
                             const uint32_t* members) {
     Cpg* cpg = adapter_of(handle);
     if (!cpg) return;
-    std::vector<NodeId> nodes;
-    for (uint32_t i = 0; i < count; ++i) nodes.emplace_back(members[i]);
-    cpg->on_ring({NodeId(ring.nodeid), ring.seq}, std::move(nodes));
+    cpg->on_ring({NodeId(ring.nodeid), ring.seq}, std::vector<NodeId>(members, members + count));
 }
 
 }  // namespace
@@ -118,7 +116,6 @@ void Cpg::release(bool notify) {
 
 bool Cpg::send(std::string message) {
     if (connection_.fd < 0 || dead_ || !outbox_.push(std::move(message))) return false;
-    ++sent_count_;
     if (retry_timer_ == 0) flush();
     return true;
 }

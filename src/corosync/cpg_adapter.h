@@ -67,7 +67,6 @@ class Cpg {
 
     const std::string& group() const { return group_; }
     size_t queued_bytes() const { return outbox_.queued_bytes(); }
-    uint64_t sent() const { return sent_count_; }
     uint64_t retries() const { return retry_count_; }
 
     // These methods are public only because libcpg's C callbacks call them.
@@ -96,7 +95,6 @@ class Cpg {
     Loop::TimerId self_delivery_timer_ = 0;
     bool dead_ = false;
     bool is_released_permanently_ = false;
-    uint64_t sent_count_ = 0;
     uint64_t retry_count_ = 0;
 };
 

@@ -16,7 +16,7 @@
 
 namespace assent {
 
-CorosyncInfo query_corosync() {
+static CorosyncInfo query_corosync() {
     CorosyncInfo info;
     Cmap cmap;
     int error = cmap.open();
@@ -160,11 +160,6 @@ std::vector<std::string> list_unloaded_keys(const Section& file, const Section& 
             keys.push_back(key);
     }
     return keys;
-}
-
-bool has_excessive_quorum(const Section& keys, const VoteCounts& votes) {
-    const std::optional<uint32_t> total = count_configured_votes(keys, votes);
-    return total && votes.quorum > *total / 2 + 1;
 }
 
 }  // namespace assent

@@ -33,10 +33,8 @@ struct CorosyncInfo {
     std::vector<std::pair<uint32_t, uint32_t>> dead_links;
 };
 
-// Reads the state of the local corosync. Blocks indefinitely if corosync does not respond.
-CorosyncInfo query_corosync();
-// Like query_corosync(), but returns nothing at `deadline`. A thread then remains blocked until
-// corosync responds.
+// Reads the state of the local corosync. Returns nothing at `deadline`. A thread then remains
+// blocked until corosync responds.
 std::optional<CorosyncInfo> query_corosync_until(std::chrono::steady_clock::time_point deadline);
 // Returns nothing after an error or at `deadline`, and may likewise leave a blocked thread.
 std::optional<CpgGroups> query_cpg_groups_until(std::chrono::steady_clock::time_point deadline);
@@ -46,9 +44,6 @@ void write_status_keys_until(StatusKeys keys, std::chrono::steady_clock::time_po
 // Returns the keys of totem, nodelist and quorum in which corosync.conf differs from the running
 // configuration. Performs no I/O.
 std::vector<std::string> list_unloaded_keys(const Section& file, const Section& running);
-// Returns whether corosync requires more votes than a majority of those that its running
-// configuration `keys` assigns to the nodes and the quorum device.
-bool has_excessive_quorum(const Section& keys, const VoteCounts& votes);
 // Returns the votes of the nodelist and the quorum device, or nothing if the nodelist does not
 // determine the expected votes.
 std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCounts& votes);

@@ -44,7 +44,6 @@ CsStatus classify_cs_error(int cs_error) {
         case CS_ERR_BUSY: return CsStatus::try_again;
         case CS_ERR_LIBRARY:
         case CS_ERR_BAD_HANDLE: return CsStatus::disconnected;
-        case CS_ERR_NOT_EXIST: return CsStatus::not_found;
         case CS_ERR_ACCESS: return CsStatus::refused;
         default: return CsStatus::failed;
     }

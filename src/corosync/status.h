@@ -9,7 +9,6 @@ enum class CsStatus {
     ok,
     try_again,     // corosync is busy, synchronizing or starting. The call may succeed later.
     disconnected,  // The connection has failed. Finalize the handle and connect again.
-    not_found,     // The node, key or service does not exist.
     refused,       // corosync denied access.
     failed,        // Any other error.
 };

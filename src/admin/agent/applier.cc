@@ -298,10 +298,10 @@ void Applier::reload_corosync() {
         if (should_reload()) fail(fmt::format("{}; see 'journalctl -u corosync'", kNotLoaded));
     }
     // A reload lowers the quorum only if it changes the expected votes.
-    if (corosync->votes && has_excessive_quorum(corosync->keys, *corosync->votes))
-        return run_corosync_tool(
-            {"corosync-quorumtool", "-e",
-             std::to_string(*count_configured_votes(corosync->keys, *corosync->votes))});
+    const auto& votes = corosync->votes;
+    const auto total = votes ? count_configured_votes(corosync->keys, *votes) : std::nullopt;
+    if (total && votes->quorum > *total / 2 + 1)
+        return run_corosync_tool({"corosync-quorumtool", "-e", std::to_string(*total)});
     needs_reload_ = false;
 }
 
