@@ -14,6 +14,7 @@
 #include "common/base/address_lookup.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
+#include "corosync/section_values.h"
 
 namespace assent {
 
@@ -21,11 +22,6 @@ namespace {
 
 // corosync ignores the zone of a link-local address and always uses the interface with index 2.
 constexpr char kCorosyncZone[] = "%2";
-
-std::string value_or(const Section& section, const char* key, const char* fallback) {
-    const auto found = section.find(key);
-    return found == section.end() ? fallback : found->second;
-}
 
 // Copies the valid addresses from `reported` for the links that are still missing from `addresses`.
 void add_missing(LinkAddresses& addresses, const LinkAddresses& reported) {
@@ -132,16 +128,16 @@ std::optional<std::string> canonical_address(std::string_view text) {
 
 std::optional<NodeId> generate_node_id(const std::string& address, const Section& totem) {
     in_addr v4{};
-    if (value_or(totem, "transport", "knet") == "knet" || ::inet_aton(address.c_str(), &v4) == 0)
+    if (get_value(totem, "transport", "knet") == "knet" || ::inet_aton(address.c_str(), &v4) == 0)
         return std::nullopt;
     const uint32_t mask =
-        value_or(totem, "clear_node_high_bit", "no") == "yes" ? 0x7fff'ffff : 0xffff'ffff;
+        get_value(totem, "clear_node_high_bit", "no") == "yes" ? 0x7fff'ffff : 0xffff'ffff;
     return NodeId(ntohl(v4.s_addr) & mask);
 }
 
 std::optional<std::string> resolve_like_corosync(const std::string& name, const Section& totem) {
-    const bool is_multicast = value_or(totem, "transport", "knet") == "udp";
-    const std::string version = value_or(totem, "ip_version", is_multicast ? "ipv4" : "ipv6-4");
+    const bool is_multicast = get_value(totem, "transport", "knet") == "udp";
+    const std::string version = get_value(totem, "ip_version", is_multicast ? "ipv4" : "ipv6-4");
     const int preferred = version.starts_with("ipv4") ? AF_INET : AF_INET6;
     const int family = version == "ipv4" || version == "ipv6" ? preferred : AF_UNSPEC;
     const auto [error, found] = look_up_addresses(name, "0", 0, family);

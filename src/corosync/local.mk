@@ -11,6 +11,7 @@ cmap_sources = \
 	src/corosync/device_timeouts.h \
 	src/corosync/forced_quorum.h \
 	src/corosync/query.cc src/corosync/query.h \
+	src/corosync/section_values.h \
 	src/corosync/status.cc src/corosync/status.h \
 	src/corosync/votequorum_adapter.cc src/corosync/votequorum_adapter.h
 nodist_src_corosync_libassent_cmap_a_SOURCES = src/corosync/libassent_cmap_a.parts.cc

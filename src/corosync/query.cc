@@ -12,6 +12,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cfg_adapter.h"
 #include "corosync/cmap_adapter.h"
+#include "corosync/section_values.h"
 #include "corosync/status.h"
 
 namespace assent {
@@ -128,17 +129,15 @@ std::optional<uint32_t> count_configured_votes(const Section& keys, const VoteCo
 // Returns true if `key` is a node ID that `file` does not set and `running` contains the ID that
 // corosync would generate. If the node's address is a host name, any ID is accepted.
 static bool is_generated_id(const std::string& key, const Section& file, const Section& running) {
-    const auto get = [](const Section& keys, const std::string& name) {
-        return keys.contains(name) ? keys.at(name) : "";
-    };
     const std::string_view suffix = "nodeid";
     if (!key.starts_with("nodelist.node.") || !key.ends_with(suffix) ||
-        std::strtoul(get(file, key).c_str(), nullptr, 10) != 0)
+        std::strtoul(get_value(file, key).c_str(), nullptr, 10) != 0)
         return false;
-    const std::string address = get(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
-    if (address.empty() || !get(file, "totem.transport").starts_with("udp")) return false;
+    const std::string address =
+        get_value(file, key.substr(0, key.size() - suffix.size()) + "ring0_addr");
+    if (address.empty() || !get_value(file, "totem.transport").starts_with("udp")) return false;
     const auto generated = generate_node_id(address, section_of(file, "totem"));
-    return !generated || std::to_string(generated->value) == get(running, key);
+    return !generated || std::to_string(generated->value) == get_value(running, key);
 }
 
 std::vector<std::string> list_unloaded_keys(const Section& file, const Section& running) {

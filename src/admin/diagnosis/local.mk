@@ -19,8 +19,7 @@ host_rule_sources = \
 	src/admin/diagnosis/host/problem_finder.h \
 	src/admin/diagnosis/host/quorum_findings.cc \
 	src/admin/diagnosis/host/quorum_section.cc src/admin/diagnosis/host/quorum_section.h \
-	src/admin/diagnosis/host/rules.cc src/admin/diagnosis/host/rules.h \
-	src/admin/diagnosis/host/section_values.h
+	src/admin/diagnosis/host/rules.cc src/admin/diagnosis/host/rules.h
 nodist_src_admin_diagnosis_host_libassent_host_rules_a_SOURCES = \
 	src/admin/diagnosis/host/libassent_host_rules_a.parts.cc
 EXTRA_src_admin_diagnosis_host_libassent_host_rules_a_SOURCES = $(host_rule_sources)

@@ -8,7 +8,6 @@
 #include <set>
 
 #include "admin/diagnosis/host/problem_finder.h"
-#include "admin/diagnosis/host/section_values.h"
 #include "common/base/failure.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
@@ -16,6 +15,7 @@
 #include "corosync/addresses.h"
 #include "corosync/cmap_adapter.h"
 #include "corosync/query.h"
+#include "corosync/section_values.h"
 
 namespace assent::diagnosis {
 

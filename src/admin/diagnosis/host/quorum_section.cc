@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "admin/diagnosis/host/problem_finder.h"
-#include "admin/diagnosis/host/section_values.h"
 #include "corosync/device_timeouts.h"
+#include "corosync/section_values.h"
 
 namespace assent::diagnosis {
 namespace {

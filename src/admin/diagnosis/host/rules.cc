@@ -4,9 +4,9 @@
 #include <numeric>
 
 #include "admin/diagnosis/host/problem_finder.h"
-#include "admin/diagnosis/host/section_values.h"
 #include "common/settings/syntax.h"
 #include "corosync/cmap_adapter.h"
+#include "corosync/section_values.h"
 
 namespace assent::diagnosis {
 

@@ -8,12 +8,13 @@
 
 #include "common/settings/config.h"
 
-namespace assent::diagnosis {
+namespace assent {
 
-// Returns the value of `key`, or an empty string if the key is missing.
-inline std::string get_value(const Section& keys, const std::string& key) {
+// Returns the value of `key`, or `fallback` if the key is missing.
+inline std::string get_value(const Section& keys, const std::string& key,
+                             const char* fallback = "") {
     const auto found = keys.find(key);
-    return found == keys.end() ? "" : found->second;
+    return found == keys.end() ? fallback : found->second;
 }
 
 // Returns nullopt if `key` is missing, or 0 if its value is not a number that fits in `Integer`.
@@ -31,4 +32,4 @@ inline uint32_t get_number(const Section& keys, const std::string& key) {
     return find_number<uint32_t>(keys, key).value_or(0);
 }
 
-}  // namespace assent::diagnosis
+}  // namespace assent
