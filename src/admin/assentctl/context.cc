@@ -61,24 +61,16 @@ pb::Reply Context::send_write(std::string data) {
 }
 
 pb::Reply Context::send_read(const std::string& query, pb::ReadLevel level) {
-    pb::Request request;
-    request.mutable_read()->set_query(query);
-    request.mutable_read()->set_level(level);
-    return send(std::move(request));
+    return send(admin::make_read_request(level, query));
 }
 
-pb::Reply Context::request_status() {
-    pb::Request request;
-    request.mutable_status();
-    return send(std::move(request));
-}
+pb::Reply Context::request_status() { return send(admin::make_status_request()); }
 
 // The request has its own time limit, because a command also prints names after it has timed out.
 const status::Names& Context::names() {
     if (names_) return *names_;
     if (is_json()) return names_.emplace();
-    pb::Request request;
-    request.mutable_participants();
+    const pb::Request request = admin::make_participants_request();
     const pb::Reply reply = session.fake_daemon
                                 ? session.fake_daemon(request)
                                 : client().call(request, admin::deadline_after(admin::Seconds(1)));

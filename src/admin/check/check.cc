@@ -46,15 +46,13 @@ class DaemonQuery {
     }
 
     void fetch_reports(diagnosis::Facts& facts) {
-        pb::Request request;
-        request.mutable_participants();
         facts.now_ms = uint64_t(wall_now_ms());
-        facts.add_hosts(send(request));
+        facts.add_hosts(send(admin::make_participants_request()));
         if (facts.daemon_error) return;
         std::vector<std::string> groups =
             session_.fake_daemon ? std::vector{session_.group} : client_.requests.groups();
         groups.emplace_back(kSettingsGroup);
-        request.mutable_status();
+        pb::Request request = admin::make_status_request();
         for (const std::string& group : groups) {
             request.set_group(group);
             facts.add_status(group, send(request));

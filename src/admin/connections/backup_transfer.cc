@@ -101,10 +101,8 @@ pb::Reply send_snapshot(lib::Client& client, TransferDeadline& time_limit,
 
 pb::Reply wait_until_current(lib::Client& client, const TransferDeadline& time_limit) {
     constexpr std::chrono::seconds kMaxWait(5);
-    pb::Request request;
-    request.mutable_read()->set_level(pb::LEVEL_BARRIER);
-    pb::Reply reply =
-        client.call(request, time_limit.is_fixed ? time_limit.end : Clock::now() + kMaxWait);
+    pb::Reply reply = client.call(make_read_request(pb::LEVEL_BARRIER),
+                                  time_limit.is_fixed ? time_limit.end : Clock::now() + kMaxWait);
     if (reply.code() == pb::DONE || reply.code() == pb::NOT_PERMITTED) return reply;
     reply.set_reason(
         fmt::format("this node's data of group {} may be outdated ({}). Repeat the command later "

@@ -41,12 +41,10 @@ pb::Reply Session::send_once(const std::string& name, pb::Request request, TimeP
 
 std::vector<std::string> Session::list_groups(TimePoint until) const {
     if (fake_daemon) return {group};
-    pb::Request request;
-    request.mutable_participants();
     for (;;) {
         lib::Reactor reactor;
         lib::Client client(reactor, make_client_options(""));
-        const pb::Reply reply = client.call(request, until);
+        const pb::Reply reply = client.call(make_participants_request(), until);
         if (!client.requests.groups().empty()) return client.requests.groups();
         const bool is_starting = reply.code() == pb::NO_MAJORITY || reply.code() == pb::DONE;
         if (!is_starting || !pause_before_retry(until))
@@ -57,6 +55,25 @@ std::vector<std::string> Session::list_groups(TimePoint until) const {
 
 std::vector<std::string> Session::select_groups(TimePoint until) const {
     return has_group ? std::vector{group} : list_groups(until);
+}
+
+pb::Request make_status_request() {
+    pb::Request request;
+    request.mutable_status();
+    return request;
+}
+
+pb::Request make_participants_request() {
+    pb::Request request;
+    request.mutable_participants();
+    return request;
+}
+
+pb::Request make_read_request(pb::ReadLevel level, std::string query) {
+    pb::Request request;
+    request.mutable_read()->set_level(level);
+    request.mutable_read()->set_query(std::move(query));
+    return request;
 }
 
 bool pause_before_retry(TimePoint deadline) {

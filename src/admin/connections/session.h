@@ -51,6 +51,11 @@ struct Session {
     std::vector<std::string> select_groups(TimePoint until) const;
 };
 
+pb::Request make_status_request();
+// Without a group, this request returns the reports of the hosts.
+pb::Request make_participants_request();
+pb::Request make_read_request(pb::ReadLevel level, std::string query = "");
+
 // Pauses briefly and returns true, unless too little time remains for another request.
 bool pause_before_retry(TimePoint deadline);
 

@@ -79,10 +79,9 @@ bool is_backup_name(std::string name, const std::string& stem) {
 // Returns a value that identifies this host under any name, or an empty string. The machine ID does
 // not suffice, because cloned machines often share it.
 std::string identify_origin(const Session& session) {
-    pb::Request request;
-    request.mutable_status();
     const auto state = status::parse_status(
-        session.send_once(kSettingsGroup, request, deadline_after(Seconds(1))).json());
+        session.send_once(kSettingsGroup, make_status_request(), deadline_after(Seconds(1)))
+            .json());
     if (!state || state->cluster_id.empty()) return "";
     std::string machine;
     std::ifstream("/etc/machine-id") >> machine;
@@ -146,8 +145,7 @@ void save_group(const Session& session, bool allows_stale, const status::Status&
 // Fails if this node may not know all groups and keys. A client that may not read the settings
 // cannot find that out.
 Result<void> wait_for_current_settings(const Session& session, TimePoint deadline) {
-    pb::Request read_confirmed, read_local;
-    read_confirmed.mutable_read()->set_level(pb::LEVEL_LINEARIZABLE);
+    pb::Request read_confirmed = make_read_request(pb::LEVEL_LINEARIZABLE), read_local;
     read_local.mutable_settings();
     do {
         const pb::Reply reply = session.send_once(kSettingsGroup, read_confirmed, deadline);
@@ -168,9 +166,7 @@ Result<void> wait_for_current_settings(const Session& session, TimePoint deadlin
 
 status::Status require_group_status(const Session& session, const std::string& group,
                                     TimePoint deadline) {
-    pb::Request request;
-    request.mutable_status();
-    const pb::Reply reply = session.call(group, request, deadline);
+    const pb::Reply reply = session.call(group, make_status_request(), deadline);
     require_done(reply, "cannot get the status of " + describe_group(group));
     if (auto status = status::parse_status(reply.json())) return std::move(*status);
     throw Failure("assentd has sent an invalid status. Upgrade assentd");

@@ -71,8 +71,7 @@ pb::LocalSettings read_local_settings(const Session& session, bool trusts_local_
 }
 
 pb::ClusterSettings read_settings(const Session& session) {
-    pb::Request request;
-    request.mutable_read()->set_level(pb::LEVEL_LINEARIZABLE);
+    const pb::Request request = make_read_request(pb::LEVEL_LINEARIZABLE);
     for (const TimePoint deadline = make_request_deadline(session);;) {
         const pb::Reply reply = session.call(kSettingsGroup, request, deadline);
         // The group may be waiting for its peers or for its first settings.
@@ -86,8 +85,7 @@ pb::ClusterSettings read_settings(const Session& session) {
 }
 
 status::Status read_group_status(const Session& session, const std::string& group) {
-    pb::Request request;
-    request.mutable_status();
+    const pb::Request request = make_status_request();
     const std::set<uint32_t> transitions{ASSENT_CAUSE_ELECTION_IN_PROGRESS,
                                          ASSENT_CAUSE_MASTER_JUST_ELECTED,
                                          ASSENT_CAUSE_EPOCH_NOT_CONFIRMED,
@@ -109,8 +107,7 @@ status::Status parse_group_status(const std::string& group, const pb::Reply& rep
 }
 
 pb::Hosts read_host_reports(const Session& session) {
-    pb::Request request;
-    request.mutable_participants();
+    const pb::Request request = make_participants_request();
     return parse_result<pb::Hosts>(session.call("", request, make_request_deadline(session)),
                                    "cannot list the hosts");
 }

@@ -352,10 +352,9 @@ void wait_for_groups(const Session& session, bool as_voter,
                                    state.application.reason);
             if (!state.can_write) return "it cannot write: " + state.reason;
             if (!as_voter) {
-                pb::Request request;
-                request.mutable_read()->set_level(pb::LEVEL_BARRIER);
                 const pb::Reply reply =
-                    session.call(group.name, request, deadline_after(Seconds(2)));
+                    session.call(group.name, make_read_request(pb::LEVEL_BARRIER),
+                                 deadline_after(Seconds(2)));
                 return reply.code() == pb::DONE
                            ? ""
                            : fmt::format("this node has applied entry {}", state.index.applied);

@@ -32,9 +32,7 @@ pb::Reply call_node(const Session& session, const ClusterFacts& facts, uint32_t 
 
 status::Status read_node_status(const Session& session, const ClusterFacts& facts, uint32_t node,
                                 const std::string& group) {
-    pb::Request request;
-    request.mutable_status();
-    return parse_group_status(group, call_node(session, facts, node, group, request));
+    return parse_group_status(group, call_node(session, facts, node, group, make_status_request()));
 }
 
 RecoveryFacts collect_recovery_facts(const Session& session) {

@@ -221,9 +221,7 @@ void Restore::collect_facts() {
 void Restore::read_claims(RestoreTarget& target) const {
     pb::KvQuery query;
     query.mutable_locks();
-    pb::Request request;
-    request.mutable_read()->set_level(pb::LEVEL_LOCAL);
-    request.mutable_read()->set_query(query.SerializeAsString());
+    const pb::Request request = make_read_request(pb::LEVEL_LOCAL, query.SerializeAsString());
     pb::KvAnswer answer;
     answer.ParseFromString(
         session_.send_once(target.name, request, Clock::now() + kRestoreNoticeInterval).result());

@@ -147,8 +147,7 @@ struct ListGroups : ClusterCommand {
         const admin::Session& session = context.session;
         Json groups = Json::array();
         std::vector<TableRow> rows{{"GROUP", "APPLICATION", "MASTER"}};
-        pb::Request request;
-        request.mutable_status();
+        const pb::Request request = admin::make_status_request();
         for (const std::string& name : session.list_groups(session.deadline())) {
             const status::Status group =
                 admin::parse_group_status(name,

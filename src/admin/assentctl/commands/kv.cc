@@ -179,10 +179,9 @@ struct Scan : Command {
         std::optional<std::string> last_key;
         for (uint64_t scan_id = 0, count = 0;;) {
             const auto remaining = uint32_t(limit ? std::min<uint64_t>(limit - count, ~0u) : 0);
-            pb::Request request;
-            request.mutable_read()->set_query(
-                kv::encode_scan(prefix, remaining, last_key, scan_id));
-            request.mutable_read()->set_level(level.value());
+            pb::Request request =
+                admin::make_read_request(level.value(),
+                                         kv::encode_scan(prefix, remaining, last_key, scan_id));
             request.mutable_read()->set_wants_point(true);
             const pb::Reply reply = context.send(std::move(request));
             require_done(reply);

@@ -228,9 +228,8 @@ struct ListMembers : Command {
         output.text = members.empty() ? fmt::format("group '{}' has no members\n",
                                                     escape_text(context.session.group))
                                       : format_table(rows);
-        pb::Request request;
-        request.mutable_participants();
-        if (const pb::Reply status = context.send(std::move(request)); status.write_availability())
+        const pb::Reply status = context.send(admin::make_participants_request());
+        if (status.write_availability())
             output.notes = fmt::format("assentctl: warning: the list may be outdated: {}\n",
                                        escape_text(status.reason()));
         return output;

@@ -68,10 +68,8 @@ struct ReportCoverage {
 
 // Adds the status that each node last sent to this node, which can be a minute old.
 ReportCoverage add_statuses(const admin::Session& session, ReportFiles& files) {
-    pb::Request request;
-    // A `members` request that names no group returns the host reports.
-    request.mutable_participants();
-    const pb::Reply reply = session.call("", request, session.deadline());
+    const pb::Reply reply =
+        session.call("", admin::make_participants_request(), session.deadline());
     pb::Hosts hosts;
     if (reply.code() != pb::DONE || !hosts.ParseFromString(reply.result())) return {};
     ReportCoverage coverage;
