@@ -31,15 +31,14 @@ Nodelist list_other_nodes() {
 // list. It therefore takes the settings from another node, provided that they are current there and
 // newer than its own copy. Settings without the copy's last removal belong to the removed hosts.
 std::optional<pb::ClusterSettings> fetch_newer_settings(const Nodelist& nodes) {
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const pb::ClusterSettings copy = try_read_settings_copy();
     std::optional<pb::ClusterSettings> newest;
-    const auto& removals = copy.settings().removals();
+    const auto& removals = copy.removals();
     for (const auto& [node, reply] : call_agents(nodes, {})) {
         if (!removals.empty() &&
             !settings::has_removal(reply.settings().removals(), *removals.rbegin()))
             continue;
-        if (reply.settings().version() > (newest ? *newest : copy.settings()).version())
+        if (reply.settings().version() > (newest ? *newest : copy).version())
             newest = reply.settings();
     }
     return newest;
@@ -95,11 +94,6 @@ void require_no_pending_edit() {
             fmt::format("a reload would apply the edit of {} in corosync.conf. Undo that edit, or "
                         "apply it on all nodes first",
                         keys.front()));
-}
-
-// `replies` are from the agents of the other members of the ring.
-void require_same_conf(const std::map<uint32_t, pb::AgentReply>& replies) {
-    if (const auto same = check_same_conf(list_other_nodes(), replies); !same) fail(same.error());
 }
 
 // Makes all members of the ring read their corosync.conf.
@@ -174,14 +168,11 @@ pb::AgentReply::AuthkeyState stage_authkey(const pb::AgentRequest::Authkey& requ
 }
 
 void apply_authkey() {
-    pb::AgentState state;
-    (void)settings::read_sealed_file(kAgentStatePath, state);
+    const pb::AgentState state = try_read_agent_state();
     if (state.next_authkeys().empty()) return;
     // A node that has missed the change cannot reach a quorum, so it asks the other agents.
     std::optional<pb::ClusterSettings> document = fetch_newer_settings(list_other_nodes());
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
-    const std::string confirmed = document.value_or(copy.settings()).authkey_digest();
+    const std::string confirmed = document.value_or(try_read_settings_copy()).authkey_digest();
     if (const int position = find_next_authkey(state, confirmed);
         position >= 0 && read_conf_text(kAuthkeyPath) != state.next_authkeys(position)) {
         print_progress(fmt::format("Writing the new key to {}", kAuthkeyPath));
@@ -208,7 +199,7 @@ void apply_authkey() {
     if (!is_loaded && !should_reload) return;
     if (should_reload) {
         require_no_pending_edit();
-        require_same_conf(replies);
+        require_success(check_same_conf(list_other_nodes(), replies));
         request_reload();
     }
     // A corosync that has started since the key was written has never reloaded.
@@ -288,7 +279,7 @@ void Applier::reload_corosync() {
                 }))
                 fail(fmt::format("{}. The agent reloads it again within {} s", kNotLoaded,
                                  kReloadRetryDelay.count()));
-            require_same_conf(replies);
+            require_success(check_same_conf(list_other_nodes(), replies));
             next_reload_ = deadline_after(kReloadRetryDelay);
             request_reload();
             has_repeated_reload_ = has_loaded_conf(corosync);

@@ -134,8 +134,7 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier,
                           [&](const std::string& identity) -> std::optional<std::string> {
                               for (const net::TlsKey& key : node_keys)
                                   if (identity == key.identity) return key.secret;
-                              pb::AgentState state;
-                              (void)settings::read_sealed_file(kAgentStatePath, state);
+                              pb::AgentState state = try_read_agent_state();
                               const pb::IssuedToken* token = find_valid_token(state, identity);
                               return token ? std::optional(token->secret()) : std::nullopt;
                           });
@@ -168,10 +167,8 @@ void serve_connection(Fd socket, const net::Address& from, Applier& applier,
 }
 
 void publish_inspection(const std::string& error, RemovalWatch& removals, Monitor& monitor) {
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
     pb::HostInspection inspection =
-        inspect_host(settings::get_values(copy.settings()), monitor.get_dead_links());
+        inspect_host(settings::get_values(try_read_settings_copy()), monitor.get_dead_links());
     inspection.set_agent_pid(uint32_t(::getpid()));
     inspection.set_agent_error(error);
     removals.report(inspection);

@@ -82,17 +82,16 @@ bool send_abandoned_write(const std::string& encoded) {
 }
 
 pb::RemovalState read_removal_state() {
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const pb::ClusterSettings copy = try_read_settings_copy();
     pb::RemovalState state;
     state.mutable_self()->set_id(find_own_id());
-    auto groups = settings::Values(settings::get_values(copy.settings())).list("groups");
+    auto groups = settings::Values(settings::get_values(copy)).list("groups");
     groups.emplace_back(kSettingsGroup);
     for (const std::string& group : groups)
         if (const uint64_t id = read_ledger_id(group)) state.mutable_self()->add_ledger_ids(id);
     for (const pb::NodeIntent& node : list_nodes(read_conf_text(kCorosyncConfPath)))
         state.add_listed_nodes(node.id());
-    *state.mutable_removals() = copy.settings().removals();
+    *state.mutable_removals() = copy.removals();
     state.set_is_closed(settings::is_host_removed());
     return state;
 }

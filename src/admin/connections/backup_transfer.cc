@@ -4,6 +4,8 @@
 
 #include <optional>
 
+#include "admin/host/system.h"
+
 namespace assent::admin {
 namespace {
 
@@ -135,9 +137,6 @@ pb::Reply stream_snapshot(lib::Client& client, TransferDeadline& time_limit,
 
 SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
                              const std::string& path) {
-    const auto throw_on_error = [](const Result<void>& result) {
-        if (!result) throw Failure(result.error());
-    };
     const std::string failed_action = "cannot save group " + client.session.group();
     time_limit.record_progress();
     require_done(client.connect(time_limit.end), failed_action);
@@ -145,14 +144,14 @@ SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
     if (!cluster.high && !cluster.low)
         throw Failure(failed_action + ": this node is not part of a cluster yet", pb::BUSY);
     SnapshotWriter writer(path, client.session.group());
-    throw_on_error(writer.open());
+    require_success(writer.open());
     const pb::Reply reply = stream_snapshot(client, time_limit, [&writer](const std::string& data) {
         return writer.append(data);
     });
     const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
                                   reply.point().epoch_digest(), reply.point().skip_digest(),
                                   reply.point().fencing_number()};
-    throw_on_error(writer.finish(cluster.high, cluster.low, reply.index(), history));
+    require_success(writer.finish(cluster.high, cluster.low, reply.index(), history));
     return writer.header();
 }
 

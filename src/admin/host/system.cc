@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <condition_variable>
 #include <csignal>
 #include <cstring>
 #include <filesystem>
@@ -75,6 +76,19 @@ bool wait_for_descriptor(int fd, short events, TimePoint deadline) {
 }
 
 void fail(const std::string& message, ExitCode code) { throw Failure(message, int(code)); }
+
+void require_success(const Result<void>& result) {
+    if (!result) fail(result.error());
+}
+
+std::jthread repeat_in_background(Seconds interval, std::function<void()> work) {
+    return std::jthread([interval, work = std::move(work)](const std::stop_token& stop) {
+        std::mutex mutex;
+        std::unique_lock lock(mutex);
+        std::condition_variable_any timer;
+        while (!timer.wait_for(lock, stop, interval, [&] { return stop.stop_requested(); })) work();
+    });
+}
 
 void print_progress(const std::string& text) { std::fprintf(stderr, "%s\n", text.c_str()); }
 

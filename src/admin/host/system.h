@@ -4,6 +4,7 @@
 
 #include <functional>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "admin/host/deadline.h"
@@ -19,6 +20,12 @@ namespace assent::admin {
 bool wait_for_descriptor(int fd, short events, TimePoint deadline);
 
 [[noreturn]] void fail(const std::string& message, ExitCode code = ExitCode::error);
+
+// Fails with the error of `result`, if it has one.
+void require_success(const Result<void>& result);
+
+// Calls `work` after each `interval` until the returned thread is destroyed. Does not block.
+std::jthread repeat_in_background(Seconds interval, std::function<void()> work);
 
 // Prints one line to standard error.
 void print_progress(const std::string& text);

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 
-#include <condition_variable>
 #include <cstring>
 #include <future>
 
@@ -94,6 +93,18 @@ pb::AgentState read_agent_state() {
     return state;
 }
 
+pb::AgentState try_read_agent_state() {
+    pb::AgentState state;
+    (void)settings::read_sealed_file(kAgentStatePath, state);
+    return state;
+}
+
+pb::ClusterSettings try_read_settings_copy() {
+    pb::SettingsFile copy;
+    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    return copy.settings();
+}
+
 pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change) {
     if (::mkdir("/etc/assent", 0755) == 0) ::chmod("/etc/assent", 0755);
     if (::mkdir(kAgentDirectory, 0700) == 0) ::syncfs(open_directory(kAgentDirectory).get());
@@ -116,8 +127,7 @@ std::vector<net::TlsKey> derive_node_keys() {
     std::vector<std::string> secrets{read_node_secret()};
     // Without a shared secret, the key is random, so that no other host can use it.
     if (secrets[0].empty()) secrets[0] = net::generate_secret(32);
-    pb::AgentState state;
-    (void)settings::read_sealed_file(kAgentStatePath, state);
+    const pb::AgentState state = try_read_agent_state();
     secrets.insert(secrets.end(), state.next_authkeys().begin(), state.next_authkeys().end());
     std::vector<net::TlsKey> keys;
     for (const std::string& secret : secrets) {
@@ -193,14 +203,15 @@ bool accepts_connections(const pb::NodeIntent& node, uint32_t port) try {
     return false;
 }
 
-void add_arbiter_target(pb::Probe& probe, std::string address) {
-    pb::Probe::Target& target = *probe.add_targets();
+pb::Probe::Target make_arbiter_target(std::string address) {
+    pb::Probe::Target target;
     target.set_port(net::kArbiterPort);
     if (const size_t colon = address.rfind(':'); colon != address.npos && !address.ends_with(']')) {
         target.set_port(uint32_t(std::stoul(address.substr(colon + 1))));
         address.erase(colon);
     }
     target.set_host(address.starts_with('[') ? address.substr(1, address.size() - 2) : address);
+    return target;
 }
 
 void sync_agents(const Session& session, uint64_t version) {
@@ -325,24 +336,18 @@ std::vector<std::string> IntentWatch::expire(pb::ClusterSettings& document, cons
     return changes;
 }
 
-IntentRenewer::IntentRenewer(const Nodelist& intents,
-                             std::function<void(const pb::IntentChange&)> send) {
+std::jthread renew_intents(const Nodelist& intents,
+                           std::function<void(const pb::IntentChange&)> send) {
     pb::IntentChange change;
     change.mutable_intents()->Add(intents.begin(), intents.end());
     change.set_expected(intents.at(0).state());
-    thread_ = std::jthread([change, send = std::move(send)](const std::stop_token& stop) mutable {
-        std::mutex mutex;
-        std::unique_lock lock(mutex);
-        for (std::condition_variable_any timer;;) {
-            timer.wait_for(lock, stop, kIntentRenewalInterval, [] { return false; });
-            if (stop.stop_requested()) return;
-            for (pb::NodeIntent& intent : *change.mutable_intents())
-                intent.set_renewals(intent.renewals() + 1);
-            try {
-                send(change);
-            } catch (const Failure&) {
-                // If the intent has expired, the command's last change fails.
-            }
+    return repeat_in_background(kIntentRenewalInterval, [change, send = std::move(send)] mutable {
+        for (pb::NodeIntent& intent : *change.mutable_intents())
+            intent.set_renewals(intent.renewals() + 1);
+        try {
+            send(change);
+        } catch (const Failure&) {
+            // If the intent has expired, the command's last change fails.
         }
     });
 }

@@ -19,6 +19,9 @@ inline constexpr Seconds kIntentLifetime(20), kIntentRenewalInterval(4);
 
 // Returns an empty state if there is none.
 pb::AgentState read_agent_state();
+// These functions read the agent's state and assentd's copy of the settings, and ignore errors.
+pb::AgentState try_read_agent_state();
+pb::ClusterSettings try_read_settings_copy();
 // Calls `change` under a file lock, stores the state durably if it has changed, and returns it.
 pb::AgentState update_agent_state(const std::function<void(pb::AgentState&)>& change);
 
@@ -40,8 +43,8 @@ Result<void> check_same_conf(const Nodelist& nodes,
 pb::ProbeResult run_probe(const pb::Probe& probe, uint32_t self);
 // Returns whether this host can connect to a TCP port at the node's first address.
 bool accepts_connections(const pb::NodeIntent& node, uint32_t port);
-// Adds a target for an address in the syntax of the setting `arbiters`.
-void add_arbiter_target(pb::Probe& probe, std::string address);
+// Parses an address in the syntax of the setting `arbiters`.
+pb::Probe::Target make_arbiter_target(std::string address);
 
 // Waits until the agents of all nodes that are online have applied `version` of the settings to
 // corosync. Does nothing unless assent owns corosync.conf.
@@ -74,13 +77,8 @@ class IntentWatch {
     std::map<uint32_t, std::pair<std::string, TimePoint>> seen_;
 };
 
-// Renews the intent of a joining or leaving node in the background during the object's lifetime.
-class IntentRenewer {
-  public:
-    IntentRenewer(const Nodelist& intents, std::function<void(const pb::IntentChange&)> send);
-
-  private:
-    std::jthread thread_;
-};
+// Renews the intents of joining or leaving nodes until the returned thread is destroyed.
+std::jthread renew_intents(const Nodelist& intents,
+                           std::function<void(const pb::IntentChange&)> send);
 
 }  // namespace assent::admin

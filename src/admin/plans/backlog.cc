@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "admin/host/system.h"
 #include "common/codec/backlog_records.h"
 #include "common/codec/member_table.h"
 
@@ -49,9 +50,6 @@ pb::MemberTable read_member_table(lib::Client& client, TimePoint deadline) {
 // The positions are read after the snapshot, because the ledger retains nothing for older ones.
 void save_backlog(lib::Client& client, TransferDeadline& time_limit, const SnapshotHeader& snapshot,
                   const std::string& path) {
-    const auto throw_on_error = [](const Result<void>& result) {
-        if (!result) throw Failure(result.error());
-    };
     time_limit.record_progress();
     const pb::MemberTable table = read_member_table(client, time_limit.end);
     pb::Request request;
@@ -64,21 +62,21 @@ void save_backlog(lib::Client& client, TransferDeadline& time_limit, const Snaps
         add_saved_position(range, kept, is_dropped ? 0 : std::min(kept.index(), snapshot.index));
     }
     SnapshotWriter writer(path, snapshot.group);
-    throw_on_error(writer.open());
-    throw_on_error(writer.append(wire::encode_backlog_record(range.SerializeAsString())));
+    require_success(writer.open());
+    require_success(writer.append(wire::encode_backlog_record(range.SerializeAsString())));
     range.clear_positions();
     while (range.after() < range.index()) {
         const pb::Reply reply = call_for_backlog(client, request, time_limit.end,
                                                  "cannot save the subscribers' backlog");
         if (!reply.result().empty())
-            throw_on_error(writer.append(wire::encode_backlog_record(reply.result())));
+            require_success(writer.append(wire::encode_backlog_record(reply.result())));
         if (reply.index() > range.after()) time_limit.record_progress();
         range.set_after(reply.index());
     }
     if (const assent_cluster_id_t cluster = client.requests.cluster();
         cluster.high != snapshot.cluster_high || cluster.low != snapshot.cluster_low)
         throw Failure("the group was restored or recovered during the backup. Repeat the backup");
-    throw_on_error(writer.finish(snapshot.cluster_high, snapshot.cluster_low, snapshot.index));
+    require_success(writer.finish(snapshot.cluster_high, snapshot.cluster_low, snapshot.index));
 }
 
 void add_later_names(pb::RestoredBacklog& backlog, const pb::MemberTable& current) {

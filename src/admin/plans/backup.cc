@@ -4,13 +4,13 @@
 #include <fmt/chrono.h>
 #include <sys/file.h>
 #include <sys/stat.h>
-#include <sys/utsname.h>
 
 #include <cerrno>
 #include <cstring>
 #include <fstream>
 #include <set>
 
+#include "admin/host/system.h"
 #include "admin/plans/backlog.h"
 #include "common/base/clock.h"
 #include "common/base/directory.h"
@@ -175,13 +175,11 @@ status::Status require_group_status(const Session& session, const std::string& g
 SavedBackup save_backup(const Session& session, const BackupOptions& options,
                         const std::vector<std::string>& groups, const std::string& prefix,
                         TransferDeadline& time_limit, const Result<void>& settings_check) try {
-    utsname system{};
-    ::uname(&system);
     const int64_t now_ms = wall_now_ms();
     const std::tm time = fmt::gmtime(std::time_t(now_ms / 1000));
     Manifest manifest;
     manifest.time = fmt::format("{:%Y-%m-%d %H:%M:%S}", time);
-    manifest.host = system.nodename;
+    manifest.host = read_host_name();
     time_limit.record_progress();
     if (options.add_settings) options.add_settings(manifest, time_limit.end);
 

@@ -143,6 +143,11 @@ ClusterFacts collect_facts(const Session& session) {
     return facts;
 }
 
+bool lacks_arbiters(const status::Status& group) {
+    const auto reachable = std::ranges::count_if(group.arbiters, &status::Arbiter::is_reachable);
+    return !group.arbiters.empty() && 2 * size_t(reachable) <= group.arbiters.size();
+}
+
 void identify_removed_node(const ClusterFacts& facts, const std::vector<status::Status>& groups,
                            pb::NodeIntent& node) {
     node.set_removal_ms(facts.now_ms);

@@ -66,6 +66,12 @@ status::Status parse_group_status(const std::string& group, const pb::Reply& rep
 std::map<uint32_t, pb::HostState> read_host_states(const Session& session);
 pb::Hosts read_host_reports(const Session& session);
 
+inline bool is_working(const status::Participant& participant) {
+    return participant.is_present && participant.health == status::Health::healthy;
+}
+// Returns whether the group has arbiters, but this node does not reach a majority of them.
+bool lacks_arbiters(const status::Status& group);
+
 // Sets NodeIntent.removal_ms, and adds the ledgers that `groups` or an interrupted removal show for
 // the node. The last groups take priority. Performs no I/O.
 void identify_removed_node(const ClusterFacts& facts, const std::vector<status::Status>& groups,
@@ -106,9 +112,10 @@ template <typename Step> struct TypedPlan : Plan {
         kinds.insert(kinds.begin() + position, std::move(kind));
         steps.insert(steps.begin() + position, std::move(description));
     }
-    void clear_steps() {
-        kinds.clear();
-        steps.clear();
+    // Keeps only the first `count` steps.
+    void truncate(size_t count) {
+        kinds.resize(count);
+        steps.resize(count);
     }
     // Executes the plan if approve_plan() and, with `replan`, verify_approved_plan() allow that.
     Outcome run(const Consent& consent, const std::function<void(const Step&)>& execute,

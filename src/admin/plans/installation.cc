@@ -156,8 +156,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                  ExitCode::usage);
     }
     settings::refuse_older_file(kSettingsCopyPath);
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
+    const pb::ClusterSettings copy = try_read_settings_copy();
     HostFacts host{read_host_name(),
                    read_conf_text(kCorosyncConfPath),
                    read_assent_conf(kAssentConfPath),
@@ -165,7 +164,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                    read_node_secret(),
                    list_local_data(),
                    is_corosync_running(),
-                   copy.settings().version() > 1,
+                   copy.version() > 1,
                    find_local_id(kEtcdUser).has_value()};
     host.is_removed = settings::is_host_removed();
     settings::validate_settings(host.settings, kAssentConfPath);
@@ -308,9 +307,8 @@ void install(const Installation& installation, const std::string& command) {
 void start_services(const Session& session, bool starts_corosync) {
     set_phase(pb::AgentState::STARTING);
     // The agent starts with corosync or assentd, and would report the unit as disabled.
-    pb::SettingsFile copy;
-    (void)settings::read_sealed_file(kSettingsCopyPath, copy);
-    if (uses_etcd(settings::get_values(copy.settings()))) run_systemctl({"enable", "assent-etcd"});
+    const Section values = settings::get_values(try_read_settings_copy());
+    if (uses_etcd(values)) run_systemctl({"enable", "assent-etcd"});
     if (starts_corosync) run_systemctl({"enable", "--now", "corosync"});
     run_systemctl({"enable", "--now", "assent-agent", "assentd"});
     wait_until("assentd", step_timeout(session), [&session] {

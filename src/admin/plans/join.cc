@@ -233,7 +233,7 @@ void probe_paths(const Issuer& issuer, JoinFacts& facts) {
             if (facts.cluster.hosts.contains(node.id()) && !is_local_node(node))
                 add_target(outbound, node.addresses(0), number, false);
     for (const status::Arbiter& arbiter : facts.cluster.groups.back().arbiters)
-        if (arbiter.is_reachable) add_arbiter_target(outbound, arbiter.address);
+        if (arbiter.is_reachable) *outbound.add_targets() = make_arbiter_target(arbiter.address);
     Loop loop;
     std::vector<std::unique_ptr<net::Listener>> listeners;
     for (const uint16_t number : {port, kAgentPort}) {
@@ -753,13 +753,13 @@ Outcome join_cluster(const Session& session, const Consent& consent, const Token
     std::vector<std::string> empty_groups;
     for (const status::Status& group : facts.cluster.groups)
         if (group.node && group.cluster_id.empty()) empty_groups.push_back(group.group);
-    std::optional<IntentRenewer> renewer;
+    std::optional<std::jthread> renewer;
     std::string missing;
     const auto execute = [&](SetupStep step) {
         switch (step) {
             case SetupStep::install: return install(plan.installation, key.identity);
             case SetupStep::announce:
-                renewer.emplace(Nodelist{plan.node}, std::bind_front(&Issuer::change, &issuer));
+                renewer = renew_intents({plan.node}, std::bind_front(&Issuer::change, &issuer));
                 return change_state(pb::NodeIntent::JOINING);
             case SetupStep::start:
                 return start_services(session, is_owned_by_assent(facts.cluster.corosync_conf));

@@ -235,12 +235,11 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
             is_needed = true;
     }
     if (!is_needed) {
-        plan.clear_steps();
+        plan.truncate(0);
         return plan;
     }
     if ((plan.defers_groups = defers_groups)) {
-        plan.steps.resize(position);
-        plan.kinds.resize(position);
+        plan.truncate(position);
         plan.consequences.emplace_back(
             "Some nodes lack the latest settings, so this list of groups may be incomplete. The "
             "command recovers the settings first, and then shows its plan for all other groups.");
@@ -265,11 +264,10 @@ RecoveryPlan plan_recovery(const RecoveryFacts& facts) {
             "\nRemove {} from corosync.conf with your cluster tool, because "
             "corosync would otherwise lose its quorum at its next reload.",
             fmt::join(lost, ", "));
-    const auto& arbiters =
-        select_informed_replica(facts.groups.at(0), cluster.node).status.arbiters;
-    if (2 * size_t(std::ranges::count(arbiters, true, &status::Arbiter::is_reachable)) <=
-        arbiters.size()) {
-        for (const status::Arbiter& arbiter : arbiters) {
+    const status::Status& informed =
+        select_informed_replica(facts.groups.at(0), cluster.node).status;
+    if (lacks_arbiters(informed)) {
+        for (const status::Arbiter& arbiter : informed.arbiters) {
             if (arbiter.is_reachable) continue;
             plan.lost_arbiters.push_back(arbiter.address);
             lost.push_back("the arbiter " + arbiter.address);

@@ -13,10 +13,6 @@ namespace {
 
 constexpr char kKeepClusterGuide[] = "'Remove assent and keep the cluster' in the runbook";
 
-bool is_working(const status::Participant& participant) {
-    return participant.is_present && participant.health == status::Health::healthy;
-}
-
 void require_working_group(const status::Status& group, const Nodelist& leaving, bool is_orderly,
                            Plan& plan) {
     const auto stays = [&leaving](uint32_t node) {
@@ -32,8 +28,6 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
         intact += stays(voter.node) &&
                   !std::ranges::count(group.observers, voter.node, &status::Participant::node);
     }
-    const auto reachable =
-        size_t(std::ranges::count(group.arbiters, true, &status::Arbiter::is_reachable));
     // Without a master, the last in-sync set is the only evidence of who has all confirmed writes.
     const bool has_other_copy =
         group.in_sync.empty()
@@ -54,7 +48,7 @@ void require_working_group(const status::Status& group, const Nodelist& leaving,
                 leaving.empty() || group.cluster_id.empty()
                     ? ""
                     : ". If the majority is permanently lost, see 'assentctl repair recover'"));
-    if (!group.arbiters.empty() && 2 * reachable <= group.arbiters.size())
+    if (lacks_arbiters(group))
         plan.refuse(
             kArbitersNeeded,
             fmt::format("{} cannot change its voters without a majority of its arbiters. "
@@ -294,13 +288,13 @@ Outcome remove_nodes(const Session& session, const Consent& consent,
         else
             change_intents(session, change);
     };
-    std::optional<IntentRenewer> renewer;
+    std::optional<std::jthread> renewer;
     const auto execute = [&](RemovalStep step) {
         if (step == RemovalStep::uninstall) return uninstall();
         if (step == RemovalStep::await_groups)
             return wait_until_demoted(session, facts, plan.leaving);
         if (step == RemovalStep::demote) {
-            renewer.emplace(plan.leaving, std::bind_front(change_intents, session));
+            renewer = renew_intents(plan.leaving, std::bind_front(change_intents, session));
             return change_state(pb::NodeIntent::LEAVING);
         }
         renewer.reset();

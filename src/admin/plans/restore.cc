@@ -1,13 +1,13 @@
 #include "admin/plans/restore.h"
 
 #include <fmt/ranges.h>
-#include <sys/utsname.h>
 #include <unistd.h>
 
-#include <condition_variable>
 #include <thread>
 
+#include "admin/host/system.h"
 #include "admin/plans/backlog.h"
+#include "admin/plans/facts.h"
 #include "common/settings/config.h"
 #include "proto/kv.pb.h"
 
@@ -39,12 +39,6 @@ std::string describe_pending_work(const status::Status& status) {
     return {};
 }
 
-// The other nodes cannot become voters without a majority of the arbiters.
-bool lacks_arbiters(const status::Status& status) {
-    const auto reachable = std::ranges::count_if(status.arbiters, &status::Arbiter::is_reachable);
-    return !status.arbiters.empty() && 2 * size_t(reachable) <= status.arbiters.size();
-}
-
 // Returns the files of the last day whose names start with `prefix`.
 std::set<std::string> list_recent_copies(const std::string& directory, const std::string& prefix) {
     namespace fs = std::filesystem;
@@ -62,12 +56,10 @@ std::set<std::string> list_recent_copies(const std::string& directory, const std
 
 // Returns the newest copy that a recent import of `group` on this host has saved, or an empty path.
 std::string find_imported_copy(const std::string& directory, const std::string& group) {
-    utsname system{};
-    ::uname(&system);
     const std::set<std::string> paths = list_recent_copies(directory, "imported-");
     const auto newest = std::find_if(paths.rbegin(), paths.rend(), [&](const std::string& path) {
         const Archive archive = open_archive(path);
-        return archive.manifest.host == system.nodename && archive.groups.contains(group);
+        return archive.manifest.host == read_host_name() && archive.groups.contains(group);
     });
     return newest == paths.rend() ? "" : *newest;
 }
@@ -286,16 +278,10 @@ void Restore::read_assessments() {
 
 // The stop expires soon after the thread has ended, or after this process was killed or paused.
 std::jthread Restore::keep_writes_stopped() const {
-    return std::jthread([&session = session_, requests = requests_](std::stop_token stop) mutable {
-        std::mutex mutex;
-        std::unique_lock lock(mutex);
-        std::condition_variable_any timer;
-        while (!timer.wait_for(lock, stop, std::chrono::milliseconds(250),
-                               [&] { return stop.stop_requested(); })) {
-            for (auto& [group, request] : requests) {
-                request.mutable_restore()->set_phase(pb::RestoreRequest::STOP_WRITES);
-                session.send_once(group, request, Clock::now() + std::chrono::seconds(1));
-            }
+    return repeat_in_background(Seconds(0.25), [&session = session_, requests = requests_] mutable {
+        for (auto& [group, request] : requests) {
+            request.mutable_restore()->set_phase(pb::RestoreRequest::STOP_WRITES);
+            session.send_once(group, request, Clock::now() + std::chrono::seconds(1));
         }
     });
 }
@@ -346,6 +332,7 @@ void Restore::wait_for_other_nodes(const std::string& group) {
             time_limit_.record_progress();
             const auto status =
                 require_group_status(session_, group, time_limit_.end + kRestoreNoticeInterval);
+            // The other nodes cannot become voters without a majority of the arbiters.
             work =
                 lacks_arbiters(status) ? "too few arbiters respond" : describe_pending_work(status);
             if (work.empty()) return;

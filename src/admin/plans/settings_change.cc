@@ -23,19 +23,16 @@ Names subtract(Names names, const Names& others) {
 
 // Returns whether two addresses of arbiters differ at most in whether they name the default port.
 bool is_same_arbiter(const std::string& left, const std::string& right) {
-    pb::Probe probe;
-    for (const std::string& address : {left, right}) add_arbiter_target(probe, address);
-    return probe.targets(0).SerializeAsString() == probe.targets(1).SerializeAsString();
+    return make_arbiter_target(left).SerializeAsString() ==
+           make_arbiter_target(right).SerializeAsString();
 }
 
 // Returns whether the cluster may still use an arbiter under another address. `id` can be empty.
 bool may_use_arbiter(const Session& session, const std::string& address, const std::string& id) {
     const auto resolve = [](const std::string& arbiter) {
-        pb::Probe probe;
-        add_arbiter_target(probe, arbiter);
+        const pb::Probe::Target target = make_arbiter_target(arbiter);
         Names endpoints;
-        for (const net::Address& found :
-             resolve_host(probe.targets(0).host(), uint16_t(probe.targets(0).port())))
+        for (const net::Address& found : resolve_host(target.host(), uint16_t(target.port())))
             endpoints.push_back(found.text());
         return endpoints;
     };
@@ -149,10 +146,7 @@ void plan_arbiters(const ClusterFacts& facts, const DaemonConfig& next, const Na
         next.arbiters.empty() || next.last_man_standing < current.last_man_standing;
     if (loses_votes) require_no_reservation(facts, plan);
     for (const status::Status& group : facts.groups) {
-        const auto healthy =
-            std::ranges::count_if(group.voters, [](const status::Participant& voter) {
-                return voter.is_present && voter.health == status::Health::healthy;
-            });
+        const auto healthy = std::ranges::count_if(group.voters, is_working);
         if (loses_votes && group.can_write &&
             2 * size_t(healthy) < group.voters.size() + next.arbiters.empty())
             plan.refuse(kGroupNeedsArbiter,
@@ -247,7 +241,7 @@ Names probe_arbiters(const ClusterFacts& facts, const Names& arbiters) {
     if (arbiters.empty() || facts.nodes.empty()) return {};
     pb::AgentRequest request;
     for (const std::string& address : arbiters)
-        add_arbiter_target(*request.mutable_probe(), address);
+        *request.mutable_probe()->add_targets() = make_arbiter_target(address);
     Nodelist others = facts.nodes;
     std::erase_if(others, [&facts](const pb::NodeIntent& node) {
         return node.id() == facts.node || !facts.has_agent(node.id()) || ::geteuid() != 0;
@@ -296,9 +290,8 @@ std::string read_arbiter_key(const Session& session) {
 }
 
 Connection connect_to_arbiter(const std::string& address, const net::TlsKey& key) {
-    pb::Probe probe;
-    add_arbiter_target(probe, address);
-    return {probe.targets(0).host(), uint16_t(probe.targets(0).port()), key};
+    const pb::Probe::Target target = make_arbiter_target(address);
+    return {target.host(), uint16_t(target.port()), key};
 }
 
 // Throws Failure if the arbiter is unreachable.
@@ -754,11 +747,9 @@ std::string find_arbiter_obstacle(const status::Status& state, const DaemonConfi
     }
     if (!std::ranges::is_permutation(used, config.arbiters))
         return "the group still uses the previous arbiters";
-    const bool should_survive =
-        !added.empty() && config.groups.size() == 1 && state.voters.size() > 1 &&
-        std::ranges::all_of(state.voters, [](const status::Participant& voter) {
-            return voter.is_present && voter.health == status::Health::healthy;
-        });
+    const bool should_survive = !added.empty() && config.groups.size() == 1 &&
+                                state.voters.size() > 1 &&
+                                std::ranges::all_of(state.voters, is_working);
     return should_survive && !state.tolerated_failures ? "the nodes are not in sync yet" : "";
 }
 
