@@ -10,6 +10,7 @@
 #include <cstring>
 
 #include "admin/assentctl/output/output.h"
+#include "admin/host/system.h"
 
 namespace assent::ctl {
 
@@ -117,13 +118,8 @@ std::string read_all(int fd, TimePoint deadline, size_t max_bytes) {
     std::string bytes;
     char buffer[65536];
     while (bytes.size() <= max_bytes) {
-        const auto remaining_ms =
-            std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-        if (remaining_ms <= 0)
+        if (!admin::wait_for_descriptor(fd, POLLIN, deadline))
             throw Failure("timed out while reading standard input", int(ExitCode::timed_out));
-        pollfd descriptor{fd, POLLIN, 0};
-        const int ready = ::poll(&descriptor, 1, int(std::min<int64_t>(remaining_ms, 60'000)));
-        if (ready == 0 || (ready < 0 && errno == EINTR)) continue;
         const ssize_t length = ::read(fd, buffer, sizeof buffer);
         if (length < 0 && (errno == EINTR || errno == EAGAIN)) continue;
         if (length < 0)

@@ -28,6 +28,10 @@ class Context {
     void declare(Arguments& arguments);
     bool is_json() const { return format_ == "json"; }
     bool should_use_color() const;
+    // Returns all of standard input if `argument` is "-", and otherwise `argument`.
+    std::string resolve_value(const std::string& argument) const {
+        return argument == "-" ? read_input() : argument;
+    }
 
     // These functions return the connection for the session's group, which they create if needed.
     lib::Client& client() { return connection().client; }

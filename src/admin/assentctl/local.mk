@@ -16,14 +16,13 @@ ctl_sources = \
 	src/admin/assentctl/commands/members.cc \
 	src/admin/assentctl/commands/repair.cc \
 	src/admin/assentctl/commands/report.cc src/admin/assentctl/commands/report.h \
-	src/admin/assentctl/commands/status.cc \
 	src/admin/assentctl/commands/try.cc \
 	src/admin/assentctl/commands/txn.cc src/admin/assentctl/commands/txn.h \
 	src/admin/assentctl/commands/wait.cc \
 	src/admin/assentctl/commands/watch.cc src/admin/assentctl/commands/watch.h \
 	src/admin/assentctl/completion.cc \
 	src/admin/assentctl/context.cc src/admin/assentctl/context.h \
-	src/admin/assentctl/lock/claims.cc src/admin/assentctl/lock/claims.h \
+	src/admin/assentctl/lock/claims.cc \
 	src/admin/assentctl/lock/command_guard.cc src/admin/assentctl/lock/command_guard.h \
 	src/admin/assentctl/lock/guard_protocol.h \
 	src/admin/assentctl/lock/job_control.cc src/admin/assentctl/lock/job_control.h \

@@ -34,6 +34,8 @@ struct Session {
 
     // Returns the end of the time limit for the entire command.
     TimePoint deadline() const;
+    // Returns deadline() only if the operator has set the time limit.
+    TimePoint deadline_or_never() const { return has_timeout ? deadline() : TimePoint::max(); }
     // Returns the operator's time limit, or `usual` if the operator has not set one.
     Seconds timeout_or(Seconds usual) const { return has_timeout ? Seconds(timeout_s) : usual; }
 

@@ -1,5 +1,6 @@
-// Implements `debug read`, `debug write` and `debug outcome`, which work with any application.
+// Implements `debug read`, `write`, `outcome` and `sessions`, which work with any application.
 #include "admin/assentctl/commands/acks.h"
+#include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
 #include "common/codec/kv_requests.h"
 
@@ -98,8 +99,21 @@ struct WriteOutcome : Command {
     }
 };
 
+struct ListSessions : Command {
+    Output run(Context& context) override {
+        pb::Request request;
+        request.mutable_sessions();
+        const pb::Reply reply = context.session.call("", request, context.session.deadline());
+        require_done(reply);
+        const auto sessions = status::parse_sessions(reply.json());
+        if (!sessions) throw Failure("cannot parse the list of sessions from assentd");
+        return {format_sessions(*sessions), require_document(reply)};
+    }
+};
+
 }  // namespace
 
+std::unique_ptr<Command> make_debug_sessions() { return std::make_unique<ListSessions>(); }
 std::unique_ptr<Command> make_debug_read() { return std::make_unique<RawRead>(); }
 std::unique_ptr<Command> make_debug_write() { return std::make_unique<RawWrite>(); }
 std::unique_ptr<Command> make_debug_outcome() { return std::make_unique<WriteOutcome>(); }

@@ -18,10 +18,6 @@ std::string quote_bytes(const std::string& bytes) {
                        bytes.size() > kMaxQuotedBytes ? "…" : "");
 }
 
-std::string resolve_value(const std::string& value, Context& context) {
-    return value == "-" ? context.read_input() : value;
-}
-
 struct Put : WriteCommand {
     std::string key, value, lease;
 
@@ -34,7 +30,7 @@ struct Put : WriteCommand {
     }
 
     Output write(Context& context) override {
-        const std::string bytes = resolve_value(value, context);
+        const std::string bytes = context.resolve_value(value);
         if (lease.empty())
             return format_write_reply(acks.send_write(context, kv::encode_put(key, bytes)),
                                       context);
@@ -99,8 +95,8 @@ struct Cas : WriteCommand {
             throw Failure("only one of OLD and NEW can come from standard input",
                           int(ExitCode::usage));
         std::optional<std::string> expected, wanted;
-        (creates ? wanted : expected) = resolve_value(first, context);
-        if (has_second) wanted = resolve_value(second, context);
+        (creates ? wanted : expected) = context.resolve_value(first);
+        if (has_second) wanted = context.resolve_value(second);
         pb::Reply reply = acks.send_write(context, kv::encode_cas(key, expected, wanted));
         const auto decoded = kv::decode_result(reply.result());
         if (reply.code() == pb::DONE && !decoded) {

@@ -1,5 +1,5 @@
-// Implements `debug ledger verify` and `debug ledger dump`. Both read the ledger files directly, so
-// assentd must be stopped. Neither command modifies the files.
+// Implements the subcommands of `debug ledger`. `verify` and `dump` read the ledger files directly,
+// so assentd must be stopped. Neither command modifies the files.
 #include <fmt/format.h>
 
 #include <cerrno>
@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "admin/assentctl/output/output.h"
+#include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
 #include "common/base/hex.h"
 #include "common/settings/config.h"
@@ -53,8 +54,8 @@ std::string format_stamp(const Entry& entry) {
 std::string format_entry_details(const Entry& entry) {
     if (entry.kind == EntryKind::write) {
         return fmt::format("\t{} bytes from client {}, sequence {}{}", entry.data.size(),
-                           format_client_id(ClientIdParts{entry.client.creation_index.value,
-                                                          entry.client.random}),
+                           format_client_id(
+                               {entry.client.creation_index.value, entry.client.random}),
                            entry.sequence, format_stamp(entry));
     }
     if (entry.kind == EntryKind::cancel)
@@ -92,8 +93,7 @@ std::string format_entry(const Entry& entry, bool is_json) {
     if (entry.kind == EntryKind::skip)
         json["skips"] = {{"index", entry.skip.index.value}, {"step", entry.skip.step}};
     if (entry.kind == EntryKind::write) {
-        json["client"] =
-            format_client_id(ClientIdParts{entry.client.creation_index.value, entry.client.random});
+        json["client"] = format_client_id({entry.client.creation_index.value, entry.client.random});
         json["sequence"] = entry.sequence;
         if (entry.stamp) {
             json["stamp"] = {{"time_us", entry.stamp->time_us},
@@ -210,8 +210,20 @@ struct ReadLedger : Command {
     }
 };
 
+struct ShowLedger : Command {
+    Output run(Context& context) override {
+        const pb::Reply reply = context.request_status();
+        Output output{format_ledger_status(require_status(reply))};
+        Json all = require_document(reply);
+        for (const char* field : {"group", "node", "index", "ledger"})
+            output.json[field] = all[field];
+        return output;
+    }
+};
+
 }  // namespace
 
+std::unique_ptr<Command> make_ledger_status() { return std::make_unique<ShowLedger>(); }
 std::unique_ptr<Command> make_ledger_verify() { return std::make_unique<ReadLedger>(false); }
 std::unique_ptr<Command> make_ledger_dump() { return std::make_unique<ReadLedger>(true); }
 

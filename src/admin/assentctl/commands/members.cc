@@ -21,7 +21,7 @@ struct Send : WriteCommand {
         acks.declare(arguments, "majority");
     }
     Output write(Context& context) override {
-        const std::string data = message == "-" ? context.read_input() : message;
+        const std::string data = context.resolve_value(message);
         Output output =
             format_write_reply(acks.send_write(context, data, pb::Request::MESSAGE), context);
         if (output.error) return output;
@@ -126,8 +126,7 @@ struct Subscribe : Command {
 
     Output run(Context& context) override {
         constexpr std::chrono::seconds kJoinTimeout(5);
-        const TimePoint deadline =
-            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        const TimePoint deadline = context.session.deadline_or_never();
         const TimePoint join_deadline = std::min(deadline, Clock::now() + kJoinTimeout);
         lib::Client& client = context.client();
         require_done(client.connect(join_deadline));

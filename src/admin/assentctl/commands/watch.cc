@@ -50,12 +50,10 @@ struct Watch : Command {
     }
 
     Output run(Context& context) override {
-        const TimePoint deadline =
-            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        const TimePoint deadline = context.session.deadline_or_never();
         lib::Client& client = context.client();
         require_done(client.connect(std::min<TimePoint>(deadline, Clock::now() + kConnectTimeout)));
         is_json_ = context.is_json();
-        emit_ = context.emit;
         const auto callback = [](assent_handle_t, const assent_watched_t* event, void* self) {
             static_cast<Watch*>(self)->handle_raw_event(*event);
         };
@@ -67,7 +65,7 @@ struct Watch : Command {
                 client.flush(Clock::now());
             }
             // Each batch of events needs only one write.
-            if (!pending_text_.empty() && !emit_(std::exchange(pending_text_, {})))
+            if (!pending_text_.empty() && !context.emit(std::exchange(pending_text_, {})))
                 output_ = make_print_error();
             return output_.has_value();
         });
@@ -102,7 +100,6 @@ struct Watch : Command {
     }
 
     bool is_json_ = false;
-    std::function<bool(const std::string&)> emit_;
     std::string pending_text_;
     uint64_t printed_count_ = 0;
     // It is set once the watch has ended.

@@ -1,6 +1,4 @@
 // Implements the subcommands for claims and client leases. See assent_locks(7).
-#include "admin/assentctl/lock/claims.h"
-
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/epoll.h>
@@ -15,6 +13,7 @@
 #include "admin/assentctl/lock/command_guard.h"
 #include "admin/assentctl/lock/job_control.h"
 #include "admin/assentctl/lock/once_per.h"
+#include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
 #include "common/text/table.h"
 
@@ -413,6 +412,23 @@ Json claims_to_json(const pb::KvAnswer& listing) {
     return {{"index", listing.index()}, {"locks", claims}};
 }
 
+// Returns the held claims whose names start with `prefix`, with their waiters. Throws Failure.
+Output list_claims(const std::string& prefix, Context& context) {
+    const pb::KvAnswer listing = fetch_leases(prefix, context, /*with_secrets=*/false);
+    std::vector<TableRow> rows{{"LOCK", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
+    for (const pb::KvLease& lease : listing.leases()) {
+        const uint32_t node = lease.terms().owner().node();
+        rows.push_back({lease.fencing_number() ? escape_text(lease.terms().lock()) : "",
+                        lease.fencing_number() ? std::to_string(lease.fencing_number()) : "waiting",
+                        escape_text(lease.terms().holder()),
+                        node ? context.names().name(node) : "-",
+                        fmt::format("{} s", lease_age_s(lease)),
+                        lease.fencing_number() ? lease_scope_name(lease) : ""});
+    }
+    return {listing.leases().empty() ? "no locks are held\n" : format_table(rows),
+            claims_to_json(listing)};
+}
+
 Output end_lease(uint64_t secret, Context& context) {
     return format_write_reply(context.send_write(
                                   lib::Holder::make_release_write(secret, uint64_t(wall_now_ms()))),
@@ -684,22 +700,6 @@ struct RenewLease : LeaseWrite {
 };
 
 }  // namespace
-
-Output list_claims(const std::string& prefix, Context& context) {
-    const pb::KvAnswer listing = fetch_leases(prefix, context, /*with_secrets=*/false);
-    std::vector<TableRow> rows{{"LOCK", "NUMBER", "HOLDER", "NODE", "AGE", "ENDS WITH"}};
-    for (const pb::KvLease& lease : listing.leases()) {
-        const uint32_t node = lease.terms().owner().node();
-        rows.push_back({lease.fencing_number() ? escape_text(lease.terms().lock()) : "",
-                        lease.fencing_number() ? std::to_string(lease.fencing_number()) : "waiting",
-                        escape_text(lease.terms().holder()),
-                        node ? context.names().name(node) : "-",
-                        fmt::format("{} s", lease_age_s(lease)),
-                        lease.fencing_number() ? lease_scope_name(lease) : ""});
-    }
-    return {listing.leases().empty() ? "no locks are held\n" : format_table(rows),
-            claims_to_json(listing)};
-}
 
 std::unique_ptr<Command> make_lock() { return std::make_unique<Lock>(); }
 std::unique_ptr<Command> make_lease_grant() { return std::make_unique<GrantLease>(); }

@@ -82,7 +82,7 @@ struct Call : Command {
     Output run(Context& context) override {
         context.select_group(group);
         context.session.has_group = true;
-        const std::string text = arguments_json == "-" ? context.read_input() : arguments_json;
+        const std::string text = context.resolve_value(arguments_json);
         const auto fetched = fetch_description(context, level.value());
         if (const auto* failure = std::get_if<Outcome>(&fetched))
             return format_call_error(*failure);
@@ -177,8 +177,7 @@ struct Call : Command {
         constexpr std::chrono::milliseconds kRetryDelay(100),
             kReadTimeout(machine::kWatchReadTimeoutMs);
         lib::Client& client = context.client();
-        const TimePoint deadline =
-            context.session.has_timeout ? context.session.deadline() : TimePoint::max();
+        const TimePoint deadline = context.session.deadline_or_never();
         for (uint64_t count = 0; !limit || count < limit;) {
             // The read has a deadline of its own, because its expiry reveals a hung daemon.
             const auto reply = std::make_shared<std::optional<pb::Reply>>();

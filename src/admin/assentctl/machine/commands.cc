@@ -36,10 +36,6 @@ template <typename T> T require_value(Result<T> result, const std::string& faile
 
 // ---- Files
 
-std::string read_saved_group(const SnapshotReader& reader, const SnapshotHeader& header) {
-    return require_value(reader.read(0, size_t(header.bytes)), "cannot read the snapshot");
-}
-
 // `path` is a replica's directory, a checkpoint, a snapshot file or a backup.
 std::string read_checkpoint_file(std::string path, const admin::Session& session) {
     if (std::error_code error; std::filesystem::is_directory(path, error)) path += "/checkpoint";
@@ -60,7 +56,8 @@ std::string read_checkpoint_file(std::string path, const admin::Session& session
     }
     const admin::SavedGroup& saved = archive.require_group(
         session.has_group || candidates.empty() ? session.group : candidates[0]);
-    return read_saved_group(saved.reader, saved.header);
+    return require_value(saved.reader.read(0, size_t(saved.header.bytes)),
+                         "cannot read the snapshot");
 }
 
 // ---- Running replicas

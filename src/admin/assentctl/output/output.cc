@@ -17,15 +17,7 @@ std::string quote_if_needed(const std::string& word) {
     const char* safe_characters =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:@%+=,";
     if (!word.empty() && word.find_first_not_of(safe_characters) == std::string::npos) return word;
-    std::string quoted = "'";
-    for (char c : word) {
-        if (c == '\'') {
-            quoted += "'\\''";
-        } else {
-            quoted += c;
-        }
-    }
-    return quoted + "'";
+    return shell_quote(word);
 }
 
 // Returns "assentctl" followed by the options that select the same daemon and group.
@@ -230,22 +222,23 @@ status::Status require_status(const pb::Reply& reply) {
 }
 
 Json require_document(const pb::Reply& reply) {
-    Json document = parse_reply_json(reply.json());
-    if (document.is_null()) throw Failure("assentd has sent a document that is nested too deeply");
-    return document;
-}
-
-Json parse_reply_json(const std::string& json) {
     constexpr int kMaxDepth = 64;
     bool too_deep = false;
     Json parsed = Json::parse(
-        json,
+        reply.json(),
         [&too_deep](int depth, Json::parse_event_t, Json&) {
             too_deep = too_deep || depth > kMaxDepth;
             return !too_deep;
         },
         false);
-    return parsed.is_object() && !too_deep ? parsed : Json();
+    if (parsed.is_object() && !too_deep) return parsed;
+    throw Failure("assentd has sent a document that is nested too deeply");
+}
+
+std::string shell_quote(const std::string& text) {
+    std::string out = "'";
+    for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
+    return out + "'";
 }
 
 }  // namespace assent::ctl

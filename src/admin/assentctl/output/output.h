@@ -64,14 +64,15 @@ struct Printout {
 // with "-o json" also in the field "error".
 Printout render(Output output, const Context& context);
 
-// Parses the JSON in a reply from assentd. Returns null if it is not an object, or if it is nested
-// so deeply that serializing it again could overflow the stack.
-Json parse_reply_json(const std::string& json);
-// Like parse_reply_json(), but throws Failure. The result has the fields of later versions too.
+// Parses the JSON in a reply from assentd, including the fields of later versions. Throws Failure
+// if it is not an object, or is nested so deeply that serializing it could overflow the stack.
 Json require_document(const pb::Reply& reply);
 
 // Returns the status in a reply. Throws Failure if the reply contains none.
 status::Status require_status(const pb::Reply& reply);
+
+// Returns `text` in single quotes, as one word for a shell.
+std::string shell_quote(const std::string& text);
 
 inline Json number_or_null(uint64_t number) { return number ? Json(number) : Json(); }
 

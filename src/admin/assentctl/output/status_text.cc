@@ -24,13 +24,6 @@ void append_item(std::string& list, const char* separator, const std::string& it
     list += (list.empty() ? "" : separator) + item;
 }
 
-std::string format_node_list(const status::Status& status, const status::Nodes& nodes,
-                             const char* separator) {
-    std::string text;
-    for (const uint32_t node : nodes) append_item(text, separator, status.names.describe(node));
-    return text;
-}
-
 std::string format_snapshot_progress(const status::Participant& participant) {
     std::string text = fmt::format("receiving a snapshot: {}", participant.loading->bytes >> 20);
     if (participant.loading->estimated_bytes)
@@ -140,7 +133,7 @@ std::string format_fault_tolerance_line(const status::Status& status) {
         return fmt::format("survives:    the loss of any {} nodes\n", status.tolerated_failures);
     std::string text = "survives:    no further failure";
     if (!status.critical_nodes.empty())
-        text += ": writes stop without " + format_node_list(status, status.critical_nodes, " or ");
+        text += ": writes stop without " + status.names.describe(status.critical_nodes, " or ");
     if (!status.tolerance_reason.empty())
         text += ", because " + escape_text(status.tolerance_reason);
     return text + "\n";
@@ -156,7 +149,7 @@ std::string format_arbiter_lines(const status::Status& status) {
         append_item(text, ", ", arbiter.address + (problem.empty() ? "" : " (" + problem + ")"));
     }
     const std::string in_sync =
-        !status.in_sync.empty() ? format_node_list(status, status.in_sync, ", ")
+        !status.in_sync.empty() ? status.names.describe(status.in_sync, ", ")
         : !status.master        ? "unknown on this node"
         : status.node == status.master
             ? "not recorded yet"
