@@ -54,8 +54,7 @@ int recover_generated_ids(Cmap& cmap, Cfg& cfg, const Cluster& previous, Cluster
     }
     if (cluster.nodes.size() < expected) return kUnidentifiedNodes;
     cluster.unidentified.clear();
-    std::sort(cluster.nodes.begin(), cluster.nodes.end(),
-              [](const Node& a, const Node& b) { return a.id < b.id; });
+    std::ranges::sort(cluster.nodes, {}, &Node::id);
     return CS_OK;
 }
 
@@ -109,9 +108,7 @@ std::vector<uint32_t> rank_links(const Cluster& cluster, const Node& node) {
     std::vector<uint32_t> links;
     links.reserve(node.addresses.size());
     for (const auto& [link, address] : node.addresses) links.push_back(link);
-    std::sort(links.begin(), links.end(), [&](uint32_t a, uint32_t b) {
-        return priority_of(a) != priority_of(b) ? priority_of(a) > priority_of(b) : a < b;
-    });
+    std::ranges::stable_sort(links, std::greater(), priority_of);
     return links;
 }
 

@@ -47,8 +47,7 @@ struct Cluster {
     // The knet_link_priority setting by link number. Links without this setting are omitted.
     std::map<uint32_t, uint32_t> link_priorities = {};
     const Node* find(NodeId id) const {
-        const auto found = std::find_if(nodes.begin(), nodes.end(),
-                                        [id](const Node& node) { return node.id == id; });
+        const auto found = std::ranges::find(nodes, id, &Node::id);
         return found == nodes.end() ? nullptr : &*found;
     }
     bool has_node(NodeId id) const { return find(id) != nullptr; }

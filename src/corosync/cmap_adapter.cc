@@ -254,8 +254,7 @@ Cluster parse_nodelist(const Section& nodelist, const Section& totem) {
         if (priority != totem.end())
             cluster.link_priorities[link] = parse_uint32(priority->second).value_or(1);
     }
-    std::sort(cluster.nodes.begin(), cluster.nodes.end(),
-              [](const Node& a, const Node& b) { return a.id < b.id; });
+    std::ranges::sort(cluster.nodes, {}, &Node::id);
     return cluster;
 }
 

@@ -72,9 +72,7 @@ void Control::add_group(std::shared_ptr<Cpg> group) {
 
 void Control::remove_group(std::shared_ptr<Cpg> group) {
     post_to_thread([this, group = std::move(group)] {
-        const auto found =
-            std::find_if(groups_.begin(), groups_.end(),
-                         [&group](const Group& other) { return other.cpg == group; });
+        const auto found = std::ranges::find(groups_, group, &Group::cpg);
         if (found->handle) Cpg::close(*found->handle);
         groups_.erase(found);
     });

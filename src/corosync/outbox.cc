@@ -30,11 +30,9 @@ Outbox::FlushResult Outbox::flush() {
 
 void Outbox::on_delivered(std::string_view message) {
     const uint64_t delivered_fingerprint = fingerprint(message);
-    const auto it = std::find_if(in_flight_.begin(), in_flight_.end(),
-                                 [&](const InFlightMessage& sent_message) {
-                                     return sent_message.size == message.size() &&
-                                            sent_message.fingerprint == delivered_fingerprint;
-                                 });
+    const auto it = std::ranges::find_if(in_flight_, [&](const InFlightMessage& sent) {
+        return sent.size == message.size() && sent.fingerprint == delivered_fingerprint;
+    });
     if (it == in_flight_.end()) return;
     for (auto delivered = in_flight_.begin(); delivered != it + 1; ++delivered)
         in_flight_bytes_ -= delivered->size;

@@ -33,7 +33,7 @@ void Publisher::reset_written_keys() {
 bool is_valid_status_key(const std::string& key) {
     constexpr size_t kMaxKeyLength = 255 - sizeof "runtime.assent." + 1;
     return !key.empty() && key.size() <= kMaxKeyLength &&
-           std::all_of(key.begin(), key.end(), [](unsigned char c) {
+           std::ranges::all_of(key, [](unsigned char c) {
                return std::isalnum(c) || c == '.' || c == '_' || c == '-' || c == '/' || c == ':';
            });
 }

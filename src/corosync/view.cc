@@ -39,10 +39,9 @@ std::optional<CpgView> ViewTracker::take_complete_view() {
     CpgView view{*ring_, {}, ring_nodes_};
     // Keep only the members whose nodes are in the ring, because a process that died while it was
     // joining stays in corosync's member list indefinitely.
-    std::set_intersection(member_nodes_.begin(), member_nodes_.end(), ring_nodes_.begin(),
-                          ring_nodes_.end(), std::back_inserter(view.online_nodes));
-    if (!std::binary_search(view.online_nodes.begin(), view.online_nodes.end(), local_))
-        return std::nullopt;
+    std::ranges::set_intersection(member_nodes_, ring_nodes_,
+                                  std::back_inserter(view.online_nodes));
+    if (!std::ranges::binary_search(view.online_nodes, local_)) return std::nullopt;
     if (reported_view_ == view) return std::nullopt;
     reported_view_ = view;
     return view;

@@ -335,8 +335,7 @@ class GroupRules {
     }
 
     bool was_drained(uint32_t node) const {
-        const auto& lost = facts_.reports.lost_hosts();
-        return std::any_of(lost.begin(), lost.end(), [node](const pb::Host& host) {
+        return std::ranges::any_of(facts_.reports.lost_hosts(), [node](const pb::Host& host) {
             return host.node() == node && host.is_drained();
         });
     }
@@ -550,8 +549,8 @@ class GroupRules {
 
     // Such a voter can leave a write pending, which only assentd's reason explains.
     bool has_rejecting_voter() const {
-        return std::ranges::count(status_.voters, Health::rejecting, &status::Participant::health) >
-               0;
+        return std::ranges::contains(status_.voters, Health::rejecting,
+                                     &status::Participant::health);
     }
 
     const Status& status_;

@@ -40,9 +40,7 @@ struct FleetHeadline {
 };
 
 int count_sites(const FleetSample& fleet, pb::Site::State state) {
-    const auto& sites = fleet.status.sites();
-    return int(std::count_if(sites.begin(), sites.end(),
-                             [state](const pb::Site& site) { return site.state() == state; }));
+    return int(std::ranges::count(fleet.status.sites(), state, &pb::Site::state));
 }
 
 FleetHeadline make_fleet_headline(const FleetSample& fleet) {

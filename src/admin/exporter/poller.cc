@@ -22,9 +22,9 @@ Sample Poller::poll() {
     const lib::Time deadline = lib::Clock::now() + kTimeout;
     if (!session_) connect(deadline);
     if (!error_) request_reports(deadline);
-    Sample sample{.groups = {}, .time_ms = raw_now_us() / 1000, .wall_ms = wall_now_ms()};
+    Sample sample{.groups = {}, .time_ms = raw_now_us() / 1000};
     diagnosis::Facts facts;
-    facts.now_ms = uint64_t(sample.wall_ms);
+    facts.now_ms = uint64_t(wall_now_ms());
     facts.add_hosts(error_.value_or(replies_[1]));
     for (size_t i = 0; !facts.daemon_error && i < groups_.size(); ++i) {
         const std::string& name = groups_[i];

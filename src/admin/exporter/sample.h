@@ -28,7 +28,6 @@ struct Sample {
     // The reason why `groups` is empty.
     std::string error{};
     int64_t time_ms = 0;  // monotonic clock
-    int64_t wall_ms = 0;  // Unix time
     diagnosis::Overview overview{};
 };
 

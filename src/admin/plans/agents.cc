@@ -138,7 +138,7 @@ std::vector<net::TlsKey> derive_node_keys() {
 }
 
 bool is_local_node(const pb::NodeIntent& node) {
-    return std::any_of(node.addresses().begin(), node.addresses().end(), is_local_host);
+    return std::ranges::any_of(node.addresses(), is_local_host);
 }
 
 std::map<uint32_t, pb::AgentReply> call_agents(const Nodelist& nodes, pb::AgentRequest request) {

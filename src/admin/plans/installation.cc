@@ -289,8 +289,8 @@ void install(const Installation& installation, const std::string& command) {
     if (installation.starts_empty) set_local_data_aside();
     // corosync.conf comes last, so that a host that reboots cannot join with incomplete files.
     HostFiles files = installation.files;
-    std::stable_partition(files.begin(), files.end(),
-                          [](const auto& file) { return file.path != kCorosyncConfPath; });
+    std::ranges::stable_partition(files,
+                                  [](const auto& file) { return file.path != kCorosyncConfPath; });
     for (const HostFile& file : files) {
         if (is_file_changed(file)) {
             if (::access(file.path.c_str(), F_OK) == 0) set_aside(file.path, true);

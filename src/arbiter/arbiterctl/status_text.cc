@@ -56,9 +56,9 @@ bool is_abandoned(const pb::ArbiterGroup& group) {
 bool lacks_in_sync_node(const pb::ArbiterClusterStatus& cluster, const pb::ArbiterGroup& group) {
     const auto& set = group.in_sync().voter_ids();
     return !is_abandoned(group) && !set.empty() &&
-           std::none_of(set.begin(), set.end(), [&cluster](const auto& m) {
-               return std::any_of(cluster.nodes().begin(), cluster.nodes().end(),
-                                  [&m](const auto& n) { return n.node() == m.node(); });
+           std::ranges::none_of(set, [&cluster](const auto& voter) {
+               return std::ranges::contains(cluster.nodes(), voter.node(),
+                                            &pb::ArbiterNodeStatus::node);
            });
 }
 
@@ -77,18 +77,6 @@ std::string describe_effect_of_stop(const pb::ArbiterClusterStatus& cluster,
             "continues on {}; restarting that node will require a majority of the arbiters",
             in_sync);
     return "continues; surviving a further node failure may require a majority of the arbiters";
-}
-
-size_t count_single_node_groups(const pb::ArbiterStatus& status) {
-    size_t n = 0;
-    for (const auto& entry : status.clusters())
-        n += size_t(std::count_if(entry.groups().begin(), entry.groups().end(),
-                                  [&entry](const auto& record) {
-                                      return record.in_sync().voter_ids_size() == 1 &&
-                                             !is_abandoned(record) &&
-                                             !lacks_in_sync_node(entry, record);
-                                  }));
-    return n;
 }
 
 // Returns the addresses under which each connected node has configured this arbiter.
@@ -128,15 +116,17 @@ std::string format_warnings(const pb::ArbiterClusterStatus& cluster) {
 }
 
 std::string format_summary(const pb::ArbiterStatus& status) {
-    size_t nodes = 0, groups = 0, groups_without_nodes = 0;
+    size_t nodes = 0, groups = 0, groups_without_nodes = 0, single_node_groups = 0;
     for (const auto& entry : status.clusters()) {
         nodes += addresses_by_node(entry).size();
-        groups += size_t(
-            std::count_if(entry.groups().begin(), entry.groups().end(), std::not_fn(is_abandoned)));
-        groups_without_nodes += size_t(std::count_if(entry.groups().begin(), entry.groups().end(),
-                                                     [&entry](const auto& record) {
-                                                         return lacks_in_sync_node(entry, record);
-                                                     }));
+        for (const pb::ArbiterGroup& group : entry.groups()) {
+            if (is_abandoned(group)) continue;
+            ++groups;
+            if (lacks_in_sync_node(entry, group))
+                ++groups_without_nodes;
+            else if (group.in_sync().voter_ids_size() == 1)
+                ++single_node_groups;
+        }
     }
     std::string text;
     if (!status.disk_problem().empty())
@@ -163,11 +153,11 @@ std::string format_summary(const pb::ArbiterStatus& status) {
     if (groups_without_nodes == groups) return text;
     text += fmt::format("If this arbiter stops now, every {}group continues",
                         groups_without_nodes > 0 ? "other " : "");
-    if (const size_t n = count_single_node_groups(status))
+    if (single_node_groups > 0)
         text += fmt::format(
             "; {} with only one in-sync node, which can then restart only if a majority of the "
             "arbiters is reachable",
-            n);
+            single_node_groups);
     return text + ".\n";
 }
 

@@ -503,11 +503,10 @@ void Server::handle_write_completion() {
     store_.poll_writer();
     for (const Id id : std::vector<Id>(awaiting_disk_.begin(), awaiting_disk_.end())) {
         std::vector<DeferredResponse>& deferred = connections_.at(id)->deferred;
-        const auto first_pending =
-            std::stable_partition(deferred.begin(), deferred.end(),
-                                  [this](const DeferredResponse& entry) {
-                                      return entry.batch <= store_.durable_batch();
-                                  });
+        const auto is_durable = [this](const auto& entry) {
+            return entry.batch <= store_.durable_batch();
+        };
+        const auto first_pending = std::ranges::stable_partition(deferred, is_durable).begin();
         const std::vector<DeferredResponse> durable(std::make_move_iterator(deferred.begin()),
                                                     std::make_move_iterator(first_pending));
         deferred.erase(deferred.begin(), first_pending);

@@ -89,13 +89,11 @@ void ArbiterClient::connect() {
     }
     const SocketAddress target = addresses_.back();
     addresses_.pop_back();
-    const auto* address = reinterpret_cast<const sockaddr*>(&target.bytes);
-    Fd socket = SpareFds::instance().open([&] {
-        return ::socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    });
+    Fd socket = SpareFds::instance().open(
+        [&] { return ::socket(target.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0); });
     if (!socket) return handle_failure(std::strerror(errno));
     tune_tcp(socket.get(), std::chrono::milliseconds(options_.response_timeout_us / 1000));
-    if (::connect(socket.get(), address, target.size) != 0 && errno != EINPROGRESS)
+    if (::connect(socket.get(), target.get(), target.size) != 0 && errno != EINPROGRESS)
         return handle_failure(std::strerror(errno));
     stream_ = Stream::open(
         loop_, std::move(socket), Priority::medium,

@@ -53,9 +53,8 @@ void write_report(const ReportFiles& files, const std::string& path) {
 
 // Makes `name` safe for use in a file name, because it may come from another node.
 std::string sanitize_file_name(std::string name) {
-    std::replace_if(
-        name.begin(), name.end(), [](unsigned char c) { return !std::isalnum(c) && c != '-'; },
-        '_');
+    std::ranges::replace_if(
+        name, [](unsigned char c) { return !std::isalnum(c) && c != '-'; }, '_');
     return name.substr(0, 64);
 }
 

@@ -79,9 +79,7 @@ Result<pb::KvOp> parse_op(Words words) {
         words[1] = "if " + words[1];
         words.erase(words.begin());
     }
-    const OpSyntax* syntax =
-        std::find_if(std::begin(kOpSyntaxes), std::end(kOpSyntaxes),
-                     [&](const OpSyntax& candidate) { return words[0] == candidate.name; });
+    const OpSyntax* syntax = std::ranges::find(kOpSyntaxes, words[0], &OpSyntax::name);
     if (syntax == std::end(kOpSyntaxes))
         return Error{
             "unknown operation: expected 'if value', 'if version', 'if absent', 'if lock', 'get', "

@@ -48,7 +48,7 @@ Json status_with(const char* changes) {
 Sample make_sample(const Json& status, int64_t time_ms = 0) {
     diagnosis::Facts facts;
     facts.groups = {status::parse_status(status.dump()).value()};
-    return {{{"kv", facts.groups[0]}}, "", time_ms, 0, make_overview(facts)};
+    return {{{"kv", facts.groups[0]}}, "", time_ms, make_overview(facts)};
 }
 std::string render_node_metrics(const Sample& sample, Format format) {
     return render_metrics({"1.0", "c", &sample}, format);
