@@ -9,7 +9,6 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <memory>
 
 #include "common/base/address_lookup.h"
 #include "corosync/cfg_adapter.h"

@@ -10,7 +10,6 @@
 #include <string_view>
 #include <vector>
 
-#include "common/base/failure.h"
 #include "corosync/cluster.h"
 
 namespace assent {

@@ -1,7 +1,6 @@
 #include "corosync/outbox.h"
 
 #include <algorithm>
-#include <functional>
 
 namespace assent {
 

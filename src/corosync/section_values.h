@@ -6,7 +6,7 @@
 #include <optional>
 #include <string>
 
-#include "common/settings/config.h"
+#include "common/settings/syntax.h"
 
 namespace assent {
 

@@ -3,7 +3,6 @@
 #include <corosync/votequorum.h>
 
 #include <cstring>
-#include <utility>
 
 namespace assent {
 

@@ -2,7 +2,6 @@
 
 #include <fmt/ranges.h>
 
-#include <set>
 #include <thread>
 
 #include "admin/diagnosis/overview.h"

@@ -8,7 +8,6 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
-#include "common/base/files.h"
 #include "common/codec/backlog_records.h"
 #include "common/codec/member_table.h"
 #include "common/tar/tar_file.h"

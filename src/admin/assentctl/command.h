@@ -5,7 +5,6 @@
 #include <charconv>
 #include <deque>
 #include <functional>
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>

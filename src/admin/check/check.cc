@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <future>
 #include <set>
 #include <thread>
 
@@ -16,7 +15,6 @@
 #include "common/settings/config.h"
 #include "common/settings/document.h"
 #include "corosync/addresses.h"
-#include "corosync/cmap_adapter.h"
 #include "corosync/forced_quorum.h"
 
 namespace assent::check {

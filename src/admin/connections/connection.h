@@ -1,7 +1,6 @@
 // A blocking, framed TLS connection to an agent or an arbiter, and the tokens that authenticate it.
 #pragma once
 
-#include <memory>
 #include <string>
 #include <string_view>
 

@@ -8,13 +8,11 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
-#include <set>
 
 #include "common/base/failure.h"
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
-#include "common/settings/syntax.h"
 
 namespace assent::admin {
 namespace {

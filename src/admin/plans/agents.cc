@@ -13,7 +13,6 @@
 #include "common/base/directory.h"
 #include "common/net/token_key.h"
 #include "common/settings/document.h"
-#include "common/settings/keys.h"
 
 namespace assent::admin {
 namespace {

@@ -5,7 +5,6 @@
 #include "admin/plans/installation.h"
 #include "admin/plans/recovery.h"
 #include "common/settings/document.h"
-#include "common/settings/keys.h"
 #include "corosync/forced_quorum.h"
 #include "corosync/query.h"
 

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <optional>
 
 #include "common/settings/document.h"
 #include "corosync/device_timeouts.h"

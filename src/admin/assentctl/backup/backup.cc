@@ -9,7 +9,6 @@
 #include "admin/plans/settings_change.h"
 #include "client/libassent/addresses.h"
 #include "common/base/hex.h"
-#include "common/net/key_file.h"
 
 namespace assent::ctl {
 namespace {

@@ -3,7 +3,6 @@
 
 #include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
-#include "admin/host/system.h"
 #include "admin/plans/facts.h"
 
 namespace assent::ctl {

@@ -1,6 +1,5 @@
 #include "admin/assentctl/lock/process_tree.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <sys/wait.h>
 

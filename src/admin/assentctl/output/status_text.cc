@@ -1,7 +1,6 @@
 #include "admin/assentctl/output/status_text.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 

@@ -4,16 +4,12 @@
 
 #include <algorithm>
 #include <cmath>
-#include <numeric>
-#include <set>
 
 #include "admin/diagnosis/host/problem_finder.h"
 #include "common/base/failure.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
 #include "common/settings/syntax.h"
-#include "corosync/addresses.h"
-#include "corosync/cmap_adapter.h"
 #include "corosync/query.h"
 #include "corosync/section_values.h"
 

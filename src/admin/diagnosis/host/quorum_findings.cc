@@ -4,10 +4,7 @@
 #include "admin/diagnosis/host/problem_finder.h"
 #include "admin/diagnosis/host/quorum_section.h"
 #include "common/settings/config.h"
-#include "common/settings/keys.h"
 #include "common/settings/syntax.h"
-#include "corosync/addresses.h"
-#include "corosync/cmap_adapter.h"
 #include "corosync/section_values.h"
 
 namespace assent::diagnosis {
