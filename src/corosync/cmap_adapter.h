@@ -25,9 +25,8 @@ class Cmap {
     Cmap(const Cmap&) = delete;
     Cmap& operator=(const Cmap&) = delete;
 
-    // Connects to corosync and starts tracking reloads and changes to the nodelist and to assent's
-    // keys. Like all methods that return int, it returns a cs_error_t value, which is CS_OK (1) on
-    // success.
+    // Connects to corosync and starts tracking reloads and changes to the nodelist. Like all
+    // methods that return int, it returns a cs_error_t value, which is CS_OK (1) on success.
     int open();
     void close();
     // Runs the callbacks for all pending notifications. Call it when fd() is readable.

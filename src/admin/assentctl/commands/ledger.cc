@@ -43,7 +43,6 @@ std::string format_voter_ids(const std::vector<Voter>& voters) {
     return text;
 }
 
-// Returns the last column of an entry's line in a dump, including the leading tab.
 std::string format_stamp(const Entry& entry) {
     if (!entry.stamp) return {};
     return fmt::format(", stamped at {}.{:06} from node {}, application version {}",
@@ -51,6 +50,7 @@ std::string format_stamp(const Entry& entry) {
                        entry.stamp->node.value, entry.stamp->version);
 }
 
+// Returns the last column of an entry's line in a dump, including the leading tab.
 std::string format_entry_details(const Entry& entry) {
     if (entry.kind == EntryKind::write) {
         return fmt::format("\t{} bytes from client {}, sequence {}{}", entry.data.size(),

@@ -15,7 +15,7 @@ struct ProcessInfo {
     pid_t group = 0;
 };
 
-// Returns the first 4 KiB of /proc/PID/NAME, or an empty string if the file cannot be read.
+// Returns the contents of /proc/PID/NAME, or an empty string if the file cannot be read.
 std::string read_proc_file(pid_t pid, const char* name);
 // Returns nothing if the process does not exist or is hidden.
 std::optional<ProcessInfo> read_process_info(pid_t pid);
