@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "admin/assentctl/output/output.h"
 #include "admin/assentctl/table.h"
 
 namespace assent::ctl {
