@@ -48,7 +48,7 @@ struct Arguments {
 uint16_t parse_port(const std::string& text) {
     uint16_t value = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (error != std::errc() || end != text.data() + text.size())
+    if (error != std::errc() || end != text.data() + text.size() || value == 0)
         throw Failure(
             fmt::format("invalid value '{}' for --port: expected a number from 1 to 65535", text),
             EX_USAGE);

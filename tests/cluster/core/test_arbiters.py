@@ -4,11 +4,12 @@ confirmed writes.
 
 import os
 import shutil
+import subprocess
 import time
 
 import pytest
 
-from assentcluster import Cluster, Load, jobs, wait_for
+from assentcluster import Build, Cluster, Load, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.corosync_conf import address
 from assentcluster.history import Clients
@@ -371,3 +372,11 @@ def test_arbiter_with_and_without_port_is_reported_as_duplicate():
             "assentctl check to report the duplicate",
         )
         assert "arbiter-refuses-clone" not in get_finding_ids(master)
+
+
+@pytest.mark.parametrize("port", ["0", "65536", "x"])
+def test_arbiter_refuses_an_invalid_port(port, tmp_path):
+    argv = [Build().program("assent-arbiterd"), "-f", "--listen", "127.0.0.1", "--port", port]
+    argv += ["--state-dir", tmp_path, "--run-dir", tmp_path]
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+    assert result.returncode == 64 and "from 1 to 65535" in result.stderr, result.stderr
