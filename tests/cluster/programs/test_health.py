@@ -224,6 +224,19 @@ def test_status_follows_a_drain_a_failover_and_a_change_of_address():
         wait_views([beta], "address-missing")
 
 
+@pytest.mark.default_timeouts
+def test_node_without_corosync_reports_no_false_elections():
+    with Cluster(3) as cluster:
+        cluster.start()
+        former = cluster.wait_master()
+        former.corosync.kill()
+        cluster.wait_corosync([host.node for host in cluster if host is not former])
+        wait_for(lambda: not former.status()["master"], 30, "the node to lose its master")
+        for election in former.status()["elections"]:
+            is_repeated = election["master"] == election["previous_master"]
+            assert not is_repeated or election["pause_ms"] >= 300, election
+
+
 def test_site_whose_group_cannot_be_opened_is_not_healthy():
     with run_site() as (operator, arbiter, *hosts):
         for host in hosts:

@@ -14,6 +14,8 @@ void GroupReporter::record_election(NodeId master, int64_t now_us) {
     std::vector<status::Status::Election>& elections = status_.elections;
     const uint32_t previous = elections.empty() ? 0 : elections.back().master;
     const int64_t contact_us = std::exchange(last_master_contact_us_, now_us);
+    // A node without corosync repeatedly drops and follows a master whose messages still arrive.
+    if (master.value == previous && now_us - contact_us < group_.options.hang_timeout_us) return;
     if (elections.size() == kMaxElections) elections.erase(elections.begin());
     elections.push_back({uint64_t(group_.ports.clock.wall_ms()), master.value, previous,
                          previous ? uint64_t(now_us - contact_us) / 1000 : 0});
