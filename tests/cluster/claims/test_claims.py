@@ -65,9 +65,9 @@ def test_claim_passes_to_waiters_in_order():
 
         assert master.ctl("lock", "--release", "job").rc == 107
         assert master.ctl("lock", "--release", "job", "--force").rc == 0
-        assert (
-            list_holders(master, "job") == [] and master.ctl("lock", "--release", "job").rc == 105
-        )
+        assert list_holders(master, "job") == []
+        repeated = master.ctl("lock", "--release", "job")
+        assert repeated.rc == 0 and repeated.json["changed"] is False, str(repeated)
 
 
 @pytest.mark.ci

@@ -525,8 +525,7 @@ struct Lock : Command {
         const pb::KvAnswer listing =
             fetch_leases(terms.name, context, /*with_secrets=*/true, /*needs_all_pages=*/false);
         if (listing.leases().empty() || listing.leases(0).terms().lock() != terms.name)
-            return make_plain_error(ExitCode::no_such_key,
-                                    fmt::format("the lock {} is not held", terms.name));
+            return {"Nothing was changed, because the lock is not held.\n", {{"changed", false}}};
         const pb::KvOpen& held = listing.leases(0).terms();
         if (consent.overrides(kOtherHolder)) return end_lease(held.secret(), context);
         const auto status = status::parse_status(context.request_status().json());
