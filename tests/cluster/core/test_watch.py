@@ -204,6 +204,7 @@ def test_watch_starts_at_a_scan_until_its_position_is_compacted():
                 store.watch("app/", after=position).next(30)
         result = host.ctl("watch", "--from", position, timeout=30, limit=40)
         assert result.rc == 105 and "compacted" in result.err, str(result)
+        assert "no such key" not in result.err
 
 
 def test_watch_on_attached_group_reports_only_confirmed_writes():

@@ -77,18 +77,23 @@ struct Watch : Command {
     void take_changes(lib::Subscriptions& watches, uint64_t watch) {
         while (!output_) {
             const lib::TakenChange taken = *watches.take_change(watch);
-            if (taken.end)
-                output_ = make_error(to_exit_code(taken.end->code()), taken.end->reason());
+            if (taken.end) end_with_error(to_exit_code(taken.end->code()), taken.end->reason());
             if (!taken.change) return;
             const std::string position = prints_positions ? taken.position.to_text() : "";
             add_line(format_key_change(*taken.change, {is_json_, position}));
         }
     }
 
+    void end_with_error(ExitCode code, const std::string& reason) {
+        output_ = make_error(code, reason);
+        // This code means that the position was lost, so the heading "no such key" would mislead.
+        if (code == ExitCode::no_such_key) output_->error->has_heading = false;
+    }
+
     void handle_raw_event(const assent_watched_t& event) {
         if (output_) return;
         if (event.event == ASSENT_WATCH_ENDED)
-            output_ = make_error(to_exit_code(event.exit_code), event.reason);
+            end_with_error(to_exit_code(event.exit_code), event.reason);
         if (event.event == ASSENT_WATCH_WRITE)
             add_line(format_raw_write(event.index,
                                       {static_cast<const char*>(event.data), event.length},
