@@ -372,8 +372,9 @@ class GroupRules {
                                  : "Start it, or see \"Replace a node\" in the runbook";
         } else if (facts_.check && !facts_.find_listed_node(node).is_in_ring()) {
             finding.cause = fmt::format("corosync cannot reach the running host {}", name);
-            finding.remedy = "Check that corosync runs there, and check its UDP port (5405) and its "
-                             "authkey at both ends";
+            finding.remedy =
+                "Check that corosync runs there, and check its UDP port (5405) and its "
+                "authkey at both ends";
         } else {
             finding.cause =
                 fmt::format("assentd on {} is running, but has not joined $GROUPS", name);
