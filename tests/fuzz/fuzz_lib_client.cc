@@ -292,7 +292,7 @@ class Library {
             w.from = number;
             const lib::WatchPosition start{.from = number};
             w.id = number & 64 ? watches_.add_key_watch("", start, nullptr)
-                               : watches_.add({start, true}, &WatchModel::check_event, &w);
+                               : watches_.add({start}, &WatchModel::check_event, &w);
         } else if (!watched_.empty()) {
             WatchModel& w = watched_[number % watched_.size()];
             w.take_changes(watches_);
