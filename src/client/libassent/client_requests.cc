@@ -512,8 +512,11 @@ bool ClientRequests::should_try_other_server(pb::Code code, Time now) {
 // Switches to the next server if the current one is unavailable. Requests in flight get a short
 // grace period, and are then resent to the next server with the same IDs.
 void ClientRequests::fail_over_if_unavailable(const pb::Reply& reply, Time now) {
-    if (!should_try_other_server(reply.code(), now)) return;
-    const bool in_grace_period = now - unavailable_since_ < kFailoverGrace;
+    if (should_try_other_server(reply.code(), now))
+        fail_over(reply, now - unavailable_since_ < kFailoverGrace);
+}
+
+void ClientRequests::fail_over(const pb::Reply& reply, bool in_grace_period) {
     const auto delays_failover = [in_grace_period](const auto& item) {
         const Pending& pending = item.second;
         return pending.is_in_flight && (in_grace_period || pending.repeat == AllowRetry::no ||

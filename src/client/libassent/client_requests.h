@@ -109,6 +109,9 @@ class ClientRequests {
     const std::vector<std::string>& groups() const { return groups_; }
     uint32_t node() const { return node_; }
     uint64_t connect_count() const { return connect_count_; }
+    // Closes the session because of `reply`, and continues with the next server. Does nothing while
+    // a request is in flight that must not be resent, or any request if `in_grace_period` is true.
+    void fail_over(const pb::Reply& reply, bool in_grace_period = false);
 
   private:
     // The state of one client ID. The daemons evict a client ID if it stays idle while 65,536 other

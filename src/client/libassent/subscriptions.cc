@@ -10,6 +10,8 @@ constexpr size_t kMaxWatches = 64;
 constexpr uint32_t kWatchWindowBytes = 1u << 20;
 constexpr std::chrono::milliseconds kWatchRetryDelay{200};
 constexpr std::chrono::seconds kServerCheckInterval{5};
+// A single slow sync must not move the session.
+constexpr int kMaxTimedOutChecks = 3;
 
 assent_watched_t make_watch_event(assent_watch_event_t event) {
     assent_watched_t notification{};
@@ -111,6 +113,7 @@ void Subscriptions::on_up(const pb::HelloReply& hello) {
     const std::pair cluster(hello.cluster_high(), hello.cluster_low());
     const bool cluster_changed = cluster_ != std::pair<uint64_t, uint64_t>() && cluster_ != cluster;
     cluster_ = cluster;
+    timed_out_checks_ = 0;
     pb::Reply reply;
     reply.set_code(pb::NO_SUCH_KEY);
     reply.set_reason(
@@ -283,12 +286,16 @@ bool Subscriptions::should_check_server() const {
 }
 
 // A node that is cut off or has been removed sends nothing, like the node of an idle group. It
-// refuses a read barrier, however, and the session then moves to the next server.
+// refuses a read barrier, however, and the session then moves to the next server. On a node whose
+// disk is full or hung, the barrier times out instead.
 void Subscriptions::check_server(Time now) {
     next_server_check_ = now + kServerCheckInterval;
     pb::Request request;
     request.mutable_read()->set_level(pb::LEVEL_BARRIER);
-    requests_.submit(std::move(request), next_server_check_, [](pb::Reply&&) {});
+    requests_.submit(std::move(request), next_server_check_, [this](pb::Reply&& reply) {
+        timed_out_checks_ = reply.code() == pb::TIMED_OUT ? timed_out_checks_ + 1 : 0;
+        if (timed_out_checks_ >= kMaxTimedOutChecks && session_.up()) requests_.fail_over(reply);
+    });
 }
 
 Time Subscriptions::next_tick() const {

@@ -111,6 +111,8 @@ class Subscriptions {
     std::pair<uint64_t, uint64_t> cluster_;
     uint64_t last_watch_id_ = 0;
     Time next_server_check_{};
+    // The number of consecutive checks of the current server that have timed out.
+    int timed_out_checks_ = 0;
 };
 
 }  // namespace assent::lib

@@ -1,10 +1,11 @@
-"""Tests that a watch with several addresses leaves a node that has been removed."""
+"""Tests that a watch with several addresses leaves a node that no longer receives the writes."""
 
 import pytest
 
 from assentcluster import Cluster, jobs, wait_for
 from assentcluster.process import ProcessGroup, output_lines
 from assentcluster.runbook import Operator
+from assentcluster.shim import Shim
 
 WATCHER = """
 import sys, assent
@@ -30,3 +31,18 @@ def test_watch_leaves_a_removed_node():
         cluster.wait_voters([1, 2])
         assert host.put("key", "after").rc == 0
         wait_for(lambda: "after" in output_lines(watcher), 60, "the change after the removal")
+
+
+def test_watch_leaves_a_node_whose_disk_is_full():
+    with Cluster(3, "client_port: 5408") as cluster, ProcessGroup() as processes:
+        disks = {host.node: Shim(host) for host in cluster}
+        master = cluster.start()
+        full = cluster.others(master.node)[0]
+        added = master.ctl("key", "add", "web", "--write", "kv", timeout=30)
+        master.write_secret("web.key", added.json["key"].encode() + b"\n")
+        addresses = f"{full.address}:5408,{master.address}:5408"
+        watcher = processes.python(master, WATCHER, addresses, "/etc/corosync/web.key")
+        wait_for(lambda: master.put("key", "before") and output_lines(watcher), 30, "a change")
+        disks[full.node].disk_full()
+        assert master.put("key", "after").rc == 0
+        wait_for(lambda: "after" in output_lines(watcher), 90, "the change despite the full disk")
