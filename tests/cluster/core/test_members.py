@@ -737,8 +737,9 @@ def test_import_gives_all_nodes_the_data_of_one():
                 return ids == ["import-pending"] and "fail" in health["summary"]
 
             wait_for(reports_failing_writes, 30, "the summary to state that writes fail")
-            group_status = cluster[3].ctl("-g", "kv", "status", as_json=False, timeout=20).out
-            assert group_status.startswith("can write:   no"), group_status
+            group_status = cluster[3].ctl("-g", "kv", "status", as_json=False, timeout=20)
+            assert group_status.out.startswith("can write:   no"), str(group_status)
+            assert group_status.rc == cluster[3].ctl("status", as_json=False, timeout=20).rc == 106
             command = ("group", "import", "kv", "--save-to", f"{cluster.directory}/copy")
             assert cluster[2].ctl(*command).rc != 0, "the import needs a confirmation"
             assert cluster[3].ctl(*command, "--yes").rc == 78, "node 3 has no data"

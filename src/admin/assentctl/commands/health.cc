@@ -105,6 +105,14 @@ std::string format_overview(const Overview& overview, bool use_color) {
     return text;
 }
 
+// assentd does not know that the applications of other nodes await an import.
+status::Status apply_pending_import(status::Status status, const diagnosis::Facts& facts) {
+    if (!status.can_write || !facts.is_blocked_by_import(status)) return status;
+    status.can_write = false;
+    status.reason = "the applications reject all writes until their data is imported";
+    return status;
+}
+
 struct ShowStatus : Command {
     bool should_watch = false;
     check::HostChecker checker;
@@ -135,10 +143,8 @@ struct ShowStatus : Command {
         Output output{"", require_document(reply), status_to_exit_code(status)};
         if (context.is_json()) return output;
         const diagnosis::Facts facts = observe_cluster(context.session, checker);
-        if (status.can_write && facts.is_blocked_by_import(status)) {
-            status.can_write = false;
-            status.reason = "the applications reject all writes until their data is imported";
-        }
+        status = apply_pending_import(std::move(status), facts);
+        output.code = status_to_exit_code(status);
         output.text = format_status(status, context.should_use_color());
         diagnosis::Findings findings = make_overview(facts).findings;
         std::erase_if(findings, [&status](const Finding& finding) {
@@ -159,7 +165,8 @@ struct ShowStatus : Command {
         for (const status::Status& status : facts.groups) {
             if (status.group == kSettingsGroup) continue;
             has_status = true;
-            if (output.code == ExitCode::done) output.code = status_to_exit_code(status);
+            if (output.code == ExitCode::done)
+                output.code = status_to_exit_code(apply_pending_import(status, facts));
         }
         if (error && !has_status && context.is_json()) output = make_error(*error);
         if (error) output.code = to_exit_code(error->code());
