@@ -135,7 +135,7 @@ Result<void> test_daemon_options(const std::string& defaults, TimePoint deadline
             options = text.substr(kAssignment.size());
     if (options.find_first_of("\"'") == 0 && options.size() > 1 && options.ends_with(options[0]))
         options = options.substr(1, options.size() - 2);
-    if (options.empty() || options.find_first_of("\"'\\") != options.npos) return {};
+    if (options.empty() || options.find_first_of("\"'\\$#") != options.npos) return {};
     // systemd passes these options after -f, and splits them at blanks; see systemd.service(5).
     std::vector<std::string> command{"assentd", "-t"};
     std::istringstream words(options);

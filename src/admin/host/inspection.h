@@ -22,8 +22,8 @@ uint64_t find_backup_timer_time_ms();
 Result<void> test_corosync_conf(const std::string& conf, TimePoint deadline);
 
 // Returns assentd's message if assentd would not start with the ASSENTD_OPTIONS in the text
-// `defaults`. Succeeds if that value is empty or has inner quotes, or if assentd cannot be asked
-// before `deadline`. Blocks.
+// `defaults`. Succeeds if that value is empty or uses more syntax than enclosing quotes, or if
+// assentd cannot be asked before `deadline`. Blocks.
 Result<void> test_daemon_options(const std::string& defaults, TimePoint deadline);
 
 // `settings` are those of the cluster, and `dead_links` come from CorosyncInfo. Omits the facts

@@ -96,6 +96,7 @@ def test_options_that_would_keep_assentd_from_restarting_are_reported():
         assert check_with("ASSENTD_OPTIONS=--watchdgo=30")
         assert not check_with("ASSENTD_OPTIONS='--log-level debug'")
         assert not check_with('ASSENTD_OPTIONS=""')
+        assert not check_with('LEVEL=debug\nASSENTD_OPTIONS="--log-level $LEVEL"')
 
 
 def wait_finding(host, name):
