@@ -5,6 +5,7 @@ confirmed writes.
 import os
 import shutil
 import subprocess
+import tempfile
 import time
 
 import pytest
@@ -375,8 +376,9 @@ def test_arbiter_with_and_without_port_is_reported_as_duplicate():
 
 
 @pytest.mark.parametrize("port", ["0", "65536", "x"])
-def test_arbiter_refuses_an_invalid_port(port, tmp_path):
+def test_arbiter_refuses_an_invalid_port(port):
     argv = [Build().program("assent-arbiterd"), "-f", "--listen", "127.0.0.1", "--port", port]
-    argv += ["--state-dir", tmp_path, "--run-dir", tmp_path]
-    result = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+    with tempfile.TemporaryDirectory() as directory:
+        argv += ["--state-dir", directory, "--run-dir", directory]
+        result = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
     assert result.returncode == 64 and "from 1 to 65535" in result.stderr, result.stderr
