@@ -46,6 +46,7 @@ void confchg_callback(cpg_handle_t handle, const cpg_name*, const cpg_address* m
     Cpg* cpg = adapter_of(handle);
     if (!cpg) return;
     std::vector<NodeId> nodes;
+    nodes.reserve(member_count);
     for (size_t i = 0; i < member_count; ++i) nodes.emplace_back(members[i].nodeid);
     cpg->on_confchg(std::move(nodes),
                     has_node_change(left, left_count) || has_node_change(joined, joined_count));

@@ -84,7 +84,7 @@ static std::optional<Value> run_query_until(auto query,
     static std::atomic<int> running = 0;
     if (running >= kMaxBlockedQueries) return std::nullopt;
     ++running;
-    std::packaged_task<std::optional<Value>()> task([query] {
+    std::packaged_task<std::optional<Value>()> task([query = std::move(query)] {
         std::optional<Value> value = query();
         --running;
         return value;

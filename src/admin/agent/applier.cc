@@ -215,7 +215,7 @@ void Applier::write_conf(uint64_t version) {
     if (!is_local) document = fetch_newer_settings(list_other_nodes());
     if ((document ? document->version() : 0) < version)
         fail(fmt::format("the node has not received version {} of the settings", version));
-    if (document) apply(*document, is_local);
+    if (document) apply(std::move(*document), is_local);
 }
 
 // A removed host still has the nodes' key. But its settings can diverge from the cluster's only
@@ -233,24 +233,27 @@ bool Applier::learn_from(const std::string& address) {
     return true;
 }
 
-void Applier::apply(std::optional<pb::ClusterSettings> document, bool is_local) {
+void Applier::apply(pb::ClusterSettings document, bool is_local) {
     // assentd is less privileged than the agent, so its data is checked again.
-    for (const pb::NodeIntent& intent : document->nodes()) settings::validate_intent(intent);
+    for (const pb::NodeIntent& intent : document.nodes()) settings::validate_intent(intent);
     const std::lock_guard lock(mutex_);
     // A concurrent call may have written a later version. Only a loss of writes lowers it.
-    if (document->version() < written_version_ &&
-        (!is_local || !(document = read_current_settings())))
-        return;
+    if (document.version() < written_version_) {
+        std::optional<pb::ClusterSettings> current;
+        if (is_local) current = read_current_settings();
+        if (!current) return;
+        document = std::move(*current);
+    }
     const std::string conf = read_conf_text(kCorosyncConfPath);
-    if (const std::string next = apply_intents(conf, *document, find_own_id()); next != conf) {
-        print_progress(fmt::format("Applying version {} of the settings to {}", document->version(),
+    if (const std::string next = apply_intents(conf, document, find_own_id()); next != conf) {
+        print_progress(fmt::format("Applying version {} of the settings to {}", document.version(),
                                    kCorosyncConfPath));
         needs_reload_ = true;
         has_repeated_reload_ = false;
         next_reload_ = TimePoint();
         rewrite_file(kCorosyncConfPath, next);
     }
-    written_version_ = document->version();
+    written_version_ = document.version();
 }
 
 void Applier::reload_corosync() {

@@ -43,7 +43,7 @@ class Applier {
     void expire_intents();
 
   private:
-    void apply(std::optional<pb::ClusterSettings> document, bool is_local);
+    void apply(pb::ClusterSettings document, bool is_local);
 
     std::mutex mutex_;
     // The version of the settings that corosync.conf reflects, or 0 if that is unknown.

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstring>
 #include <nlohmann/json.hpp>
+#include <ranges>
 
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
@@ -82,10 +83,8 @@ std::string format_manifest(const Manifest& manifest) {
 
 const SavedGroup& Archive::require_group(const std::string& name) const {
     if (groups.contains(name)) return groups.at(name);
-    std::vector<std::string> names;
-    for (const auto& [other, group] : groups) names.push_back(other);
     reject_archive(fmt::format("{} is a snapshot of group {}, not of group {}", path,
-                               fmt::join(names, " and group "), name));
+                               fmt::join(std::views::keys(groups), " and group "), name));
 }
 
 std::string Archive::describe() const {

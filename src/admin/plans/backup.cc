@@ -255,6 +255,7 @@ SavedBackup back_up(const Session& session, const BackupOptions& options) {
                                      time_limit, settings_check);
     if (!backup.missing_groups.empty()) {
         std::vector<std::string> problems;
+        problems.reserve(backup.missing_groups.size());
         for (const auto& [group, reason] : backup.missing_groups)
             problems.push_back(fmt::format("{} is missing: {}", describe_group(group), reason));
         throw Failure(fmt::format("the backup {} has the other groups, but {}", backup.path,

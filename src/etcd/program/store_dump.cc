@@ -262,6 +262,7 @@ void write_assent_dump(const StoreDump& dump, uint64_t quota_bytes,
 void write_etcd_dump(const StoreDump& dump, const BoltWriter::WriteAt& write) {
     BoltWriter writer(write);
     std::vector<const DumpedKey*> keys;
+    keys.reserve(dump.keys.size());
     for (const auto& [name, key] : dump.keys) keys.push_back(&key);
     std::ranges::stable_sort(keys, {}, &DumpedKey::mod_revision);
     int64_t revision = 0, sub_revision = 0;

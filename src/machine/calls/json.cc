@@ -8,6 +8,7 @@
 #include <cmath>
 #include <map>
 #include <nlohmann/json.hpp>
+#include <ranges>
 #include <set>
 
 #include "common/base/base64.h"
@@ -193,8 +194,7 @@ class JsonEncoder {
         if (double number = 0; has_kind(type, Kind::floating) && parse_number(text, number))
             return writer_.write_double(number);
         if (has_kind(type, Kind::enumeration) && !type->enumerators.empty()) {
-            std::vector<std::string_view> names;
-            for (const schema::Enumerator& known : type->enumerators) names.push_back(known.name);
+            const auto names = std::views::transform(type->enumerators, &schema::Enumerator::name);
             throw EncodingError(fmt::format("{} is not one of {}", quote_text(text.substr(0, 64)),
                                             fmt::join(names, ", ")));
         }
@@ -287,8 +287,7 @@ class NamedArguments {
     }
 
     [[noreturn]] void fail(const std::string& problem) const {
-        std::vector<std::string_view> names;
-        for (const schema::Field& parameter : parameters_) names.push_back(parameter.name);
+        const auto names = std::views::transform(parameters_, &schema::Field::name);
         throw EncodingError(
             fmt::format("{}({}) {}", method_.name, fmt::join(names, ", "), problem));
     }

@@ -89,6 +89,7 @@ const Method* Description::find_method(std::string_view name) const {
 
 Outcome Description::explain_unknown_method(std::string_view group, std::string_view name) const {
     std::vector<std::string_view> names;
+    names.reserve(methods.size());
     for (const Method& method : methods) names.push_back(method.properties.name());
     return make_failure(ASSENT_CALL_INVALID,
                         fmt::format("group '{}' has no method '{}' that clients can call "

@@ -2,6 +2,8 @@
 #include <fmt/ranges.h>
 #include <unistd.h>
 
+#include <ranges>
+
 #include "admin/assentctl/backup/quarantine.h"
 #include "admin/assentctl/table.h"
 #include "admin/plans/corosync_quorum.h"
@@ -91,8 +93,7 @@ struct BackupCommand : Command {
         options.directory = path;
         if (!omits_settings) options.add_settings = std::bind_front(add_settings, context.session);
         const admin::SavedBackup saved = admin::back_up(context.session, options);
-        std::vector<std::string> groups;
-        for (const auto& [name, header] : saved.groups) groups.push_back(name);
+        const std::vector<std::string> groups(std::from_range, std::views::keys(saved.groups));
         Output output{fmt::format("saved and verified: {} ({}{})\n", saved.path,
                                   fmt::join(groups, ", "),
                                   omits_settings ? "" : " and the settings"),

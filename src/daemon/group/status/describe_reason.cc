@@ -51,6 +51,7 @@ std::string describe_missing_entries(const Reason& reason) {
 
 std::string describe_recorded_losses(const Reason& reason) {
     std::vector<std::string> positions;
+    positions.reserve(reason.positions.size());
     for (const Position& position : reason.positions) positions.push_back(to_string(position));
     return fmt::format(
         "the group has lost the confirmed writes up to {}. 'assentctl check' shows where a copy "
@@ -61,6 +62,7 @@ std::string describe_recorded_losses(const Reason& reason) {
 // Lists the nodes with their problems, for example "node 2 (hung), node 3 (behind)".
 std::string describe_problems(const Reason& reason) {
     std::vector<std::string> items;
+    items.reserve(reason.problems.size());
     for (const NodeProblem& problem : reason.problems)
         items.push_back(fmt::format("{:node} ({})", problem.node, to_string(problem)));
     return fmt::to_string(fmt::join(items, ", "));

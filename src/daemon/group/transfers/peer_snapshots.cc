@@ -1,6 +1,7 @@
 #include "daemon/group/transfers/peer_snapshots.h"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "common/base/log.h"
@@ -421,9 +422,7 @@ void PeerSnapshots::tick(int64_t now_us) {
 }
 
 std::vector<NodeId> PeerSnapshots::receivers() const {
-    std::vector<NodeId> nodes;
-    for (const auto& [node, receiver] : receivers_) nodes.push_back(node);
-    return nodes;
+    return {std::from_range, std::views::keys(receivers_)};
 }
 
 SnapshotProgress PeerSnapshots::progress() const {
