@@ -6,6 +6,7 @@
 
 #include "consensus/core/components.h"
 #include "consensus/core/types.h"
+#include "consensus/core/update.h"
 
 namespace assent::core {
 
