@@ -1,5 +1,5 @@
 // A wrapper for libcfg, which reports shutdown requests (corosync-cfgtool -H, systemctl stop
-// corosync) and link addresses. The calls block, so assentd makes them only on the control thread.
+// corosync) and link addresses. The calls block, so assentd never makes them on the loop's thread.
 #pragma once
 
 #include <cstdint>

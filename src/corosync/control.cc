@@ -310,7 +310,7 @@ int Control::prepare_device(const Cluster& cluster, DeviceSettings& device) {
     device.is_assent_model = device.is_assent_model && has_votequorum_;
     if (error != CS_OK || !device.is_assent_model || device_connection_) return error;
     auto connection = std::make_shared<Votequorum>();
-    error = connection->open();
+    error = connection->open_for_device();
     if (error == CS_OK) device_connection_ = std::move(connection);
     return error;
 }

@@ -54,7 +54,13 @@ int Votequorum::open() {
     return CS_OK;
 }
 
+int Votequorum::open_for_device() {
+    const int error = cfg_.open();
+    return error == CS_OK ? open() : error;
+}
+
 void Votequorum::close() {
+    cfg_.close();
     if (fd_ < 0) return;
     votequorum_finalize(handle_);
     fd_ = -1;
@@ -83,7 +89,15 @@ int Votequorum::read_counts(VoteCounts& counts) {
     return error;
 }
 
-int Votequorum::register_device() { return votequorum_qdevice_register(handle_, kDeviceName); }
+int Votequorum::register_device() {
+    VoteCounts counts;
+    int error = read_counts(counts);
+    // corosync answers a libcfg call only in a complete ring. A device that an earlier process has
+    // registered must not wait for that, because the ring may be waiting for its vote.
+    NodeId local;
+    if (error == CS_OK && !counts.is_device_registered) error = cfg_.read_local_node_id(local);
+    return error == CS_OK ? votequorum_qdevice_register(handle_, kDeviceName) : error;
+}
 
 int Votequorum::poll_device(RingId ring, bool cast_vote) {
     return votequorum_qdevice_poll(handle_, kDeviceName, cast_vote,

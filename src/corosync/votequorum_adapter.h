@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "common/types/ids.h"
+#include "corosync/cfg_adapter.h"
 
 namespace assent {
 
@@ -40,6 +41,8 @@ class Votequorum {
     // Connects to corosync. Like all methods that return int, it returns a cs_error_t value, which
     // is CS_OK (1) on success.
     int open();
+    // Like open(), but also permits register_device().
+    int open_for_device();
     void close();
     // Runs the callbacks for all pending notifications. Call it when fd() is readable.
     int dispatch();
@@ -80,6 +83,7 @@ class Votequorum {
   private:
     uint64_t handle_ = 0;
     int fd_ = -1;
+    Cfg cfg_;
     bool changed_ = false;
     bool between_rings_ = false;
     RingId ring_;

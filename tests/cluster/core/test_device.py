@@ -288,3 +288,22 @@ def test_quorum_survives_stop_and_restart_of_device():
         devices[2].set_vote("yes")
         cluster.wait_corosync()
         wait_votes_counted(devices)
+
+
+def test_new_device_registers_only_in_a_complete_ring():
+    """The device of node 2 gets its first vote while the ring waits for the device of node 1."""
+    settle = 2
+    with Cluster(3, quorum=device_section(2)) as cluster:
+        cluster.start_corosync()
+        first, second = Device(cluster[1]), Device(cluster[2])
+        first.set_vote("yes", settle)
+        wait_votes_counted({1: first})
+        wait_for(lambda: second.events("view"), 30, "the probe of node 2 to connect")
+        killed = time.monotonic()
+        cluster[3].corosync.kill()
+        wait_for(lambda: second.events("view", killed), 30, "the new ring")
+        second.set_vote("yes")
+        second.wait_state("the registration", registered=True)
+        registered = next(at for at, text in second.events("device") if text.split()[1] == "1")
+        assert registered > first.events("view", killed)[0][0] + settle - 0.01
+        assert first.process.stop() == second.process.stop() == 0
