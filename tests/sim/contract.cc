@@ -39,12 +39,14 @@ bool Contract::permits_any_loss() const {
     if (world_.cluster().voter_sets().size() != 1 || !world_.voters_match_nodelist({}))
         return false;
     const Config& config = *world_.cluster().config();
-    const auto has_state = [this](const Voter& voter) {
-        Node& node = world_.node(voter.node);
-        return next(node.app().durable_applied()) >= node.disk().first();
-    };
+    const auto has_state = [this](const Voter& voter) { return !lacks_snapshot(voter.node); };
     return holds_for_all_voters(config, has_state) &&
            (!config.arbitration || are_all_voters_in_sync(config));
+}
+
+bool Contract::lacks_snapshot(NodeId n) const {
+    const Node& node = world_.node(n);
+    return next(node.app().durable_applied()) < node.disk().first();
 }
 
 bool Contract::are_all_voters_in_sync(const Config& config) const {
@@ -107,12 +109,14 @@ bool Contract::has_healthy_quorum(const Config& config, const std::vector<NodeId
         return is_present(voter) &&
                (are_all_present || !world_.node(voter.node).disk().synced().state.rolled_back);
     };
-    // A node that has followed a later master than that of the set is in sync too (rule R13).
+    // A node that has followed a later master than that of the set is in sync too (rule R13),
+    // unless it has received only the end of that master's ledger.
     const auto has_healthy_member = [&](const InSyncSet& set) {
         const auto is_in_sync = [&](const Voter& voter) {
             const Node& node = world_.node(voter.node);
             const bool is_later = node.is_running() && node.replica().last().epoch > set.epoch &&
-                                  world_.durability().has_all_confirmed_entries(voter.node);
+                                  world_.durability().has_all_confirmed_entries(voter.node) &&
+                                  !lacks_snapshot(voter.node);
             return is_healthy(voter) && (is_one_of(set.voter_ids)(voter) || is_later);
         };
         return std::ranges::any_of(config.voters, is_in_sync) ||
