@@ -59,7 +59,7 @@ def wait_until_healthy(system):
         wait_for_write(system, node)
     if isinstance(system, Assent):
         system.cluster.wait_corosync(SERVERS)
-        wait_for_usual_path(system, lambda: wait_for_write(system, SERVERS[0]))
+        wait_for_usual_path(system)
 
 
 def measure_power_loss(system, seconds):

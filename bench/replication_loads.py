@@ -26,15 +26,15 @@ def count_messages(system, path):
     return sum(node[kind][path] for node in read_counters(system) for kind in ("proposals", "acks"))
 
 
-def wait_for_usual_path(system, write=lambda: None):
+def wait_for_usual_path(system):
     """Waits until the previous measurement no longer affects the path.
 
-    A follower learns of the master's return to CPG only from a proposal, which `write` must cause
-    if the last one may have used TCP.
+    Each attempt writes, because a follower learns of the master's return to CPG only from a
+    proposal.
     """
 
     def is_usual():
-        write()
+        system.cluster[SERVERS[0]].put("probe", "value")
         reasons = [node.get("reason", "") for node in read_counters(system)]
         if set(reasons) - {"", "configured"}:
             raise ValueError(reasons)
