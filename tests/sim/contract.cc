@@ -39,14 +39,11 @@ bool Contract::permits_any_loss() const {
     if (world_.cluster().voter_sets().size() != 1 || !world_.voters_match_nodelist({}))
         return false;
     const Config& config = *world_.cluster().config();
-    const auto has_state = [this](const Voter& voter) { return !lacks_snapshot(voter.node); };
+    const auto has_state = [this](const Voter& voter) {
+        return !world_.node(voter.node).lacks_snapshot();
+    };
     return holds_for_all_voters(config, has_state) &&
            (!config.arbitration || are_all_voters_in_sync(config));
-}
-
-bool Contract::lacks_snapshot(NodeId n) const {
-    const Node& node = world_.node(n);
-    return next(node.app().durable_applied()) < node.disk().first();
 }
 
 bool Contract::are_all_voters_in_sync(const Config& config) const {
@@ -116,7 +113,7 @@ bool Contract::has_healthy_quorum(const Config& config, const std::vector<NodeId
             const Node& node = world_.node(voter.node);
             const bool is_later = node.is_running() && node.replica().last().epoch > set.epoch &&
                                   world_.durability().has_all_confirmed_entries(voter.node) &&
-                                  !lacks_snapshot(voter.node);
+                                  !node.lacks_snapshot();
             return is_healthy(voter) && (is_one_of(set.voter_ids)(voter) || is_later);
         };
         return std::ranges::any_of(config.voters, is_in_sync) ||

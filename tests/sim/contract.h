@@ -43,8 +43,6 @@ class Contract {
   private:
     // Returns whether the conditions hold that do not depend on which host loses data.
     bool permits_any_loss() const;
-    // Returns whether the node's ledger starts after the entry that its application needs next.
-    bool lacks_snapshot(NodeId n) const;
     bool are_all_voters_in_sync(const Config& config) const;
     InSyncSet find_newest_set() const;
 

@@ -33,8 +33,7 @@ NodeId ForcedRecovery::survivor() const {
         if (!decided || !is_intact || last_of(content) != newest ||
             content.accepted_index < decided)
             continue;
-        if (!node.is_running() || next(node.app().durable_applied()) < node.disk().first())
-            continue;
+        if (!node.is_running() || node.lacks_snapshot()) continue;
         const auto config =
             std::find_if(content.entries.rbegin(), content.entries.rend(),
                          [](const EntryPtr& e) { return e->kind == EntryKind::config; });

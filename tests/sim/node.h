@@ -161,6 +161,8 @@ class Node : private ports::Clients,
     Index last_index_without_space() const { return last_index_without_space_; }
     Disk& disk() { return disk_; }
     const Disk& disk() const { return disk_; }
+    // Returns whether the ledger starts after the entry that the application needs next.
+    bool lacks_snapshot() const { return next(app_.durable_applied()) < disk_.first(); }
     // Returns whether the application needs entries that the ledger no longer has. The node must be
     // running.
     bool needs_snapshot() const { return next(app_.applied()) < disk_.first(); }

@@ -36,7 +36,7 @@ void Restores::execute() {
 void Restores::copy(NodeId n) {
     Node& node = world_.node(n);
     if (!node.is_running() || !node.replica().last().index || node.disk().is_damaged()) return;
-    if (next(node.app().durable_applied()) >= node.disk().first()) copies_.emplace(n, node.copy());
+    if (!node.lacks_snapshot()) copies_.emplace(n, node.copy());
 }
 
 // Schedules a backup of each machine. One backup is taken later than the others, after a handover.
