@@ -48,7 +48,7 @@ def check_watches(records):
 
 
 class WatchEpisode(AllocatorEpisode):
-    RELEASES = ("Release1", "Release2")
+    RELEASES = ("Release1", "Migrating")
 
     def command(self):
         return f"tests/cluster/nemesis --focus watches --seconds {self.seconds} --seed {self.seed}"
