@@ -348,10 +348,5 @@ stage_cluster-tools() { "$top/tests/package/cluster-tools" "$@"; }
 stage "vip-manager ..." "vip-manager with Patroni [a package of vip-manager]"
 stage_vip-manager() { "$top/tests/package/vip-manager" "$@"; }
 
-stage kubeadm "the working tree with kubeadm and pods [micromamba or KUBERNETES_BIN]"
-stage_kubeadm() {
-    rm -rf "$build_dir/kubeadm-tree"
-    build -s install DESTDIR="$build_dir/kubeadm-tree"
-    "$top/tests/package/kubeadm" "$build_dir/kubeadm-tree"
-    rm -rf "$build_dir/kubeadm-tree"
-}
+stage "kubeadm ..." "kubeadm and pods [micromamba or KUBERNETES_BIN]"
+stage_kubeadm() { "$top/tests/package/kubeadm" "$@"; }

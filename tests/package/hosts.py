@@ -109,19 +109,9 @@ def prepare_operations_root(name="operations", *more_packages):
 
 
 def install_build(host, directory, names):
-    """Installs packages from `directory`, or the tree of `make install DESTDIR=directory`."""
-    if os.path.isdir(f"{directory}/usr"):
-        host.namespaces.run(
-            ["sh", "-ec", 'tar -C "$0" -c $(ls "$0") | tar -C "$1" -x --keep-directory-symlink']
-            + [directory, host.root],
-            timeout=120,
-        )
-        host.run("ldconfig; systemd-sysusers; systemctl daemon-reload")
-        if "assent-arbiter" in names:
-            host.run("systemctl enable --now assent-arbiterd")
-    else:
-        offer(host.path(""), "new", directory, names)
-        host.run("dpkg --force-unsafe-io --install /packages/new/*.deb")
+    """Installs the packages in `names` from `directory`."""
+    offer(host.path(""), "new", directory, names)
+    host.run("dpkg --force-unsafe-io --install /packages/new/*.deb")
 
 
 def wait_success(host, command):
