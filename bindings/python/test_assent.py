@@ -595,12 +595,6 @@ class TestMisuse(unittest.TestCase):
                 await asyncio.to_thread(lambda: asyncio.run(client.write(b"x")))
 
     @async_test
-    async def test_machine_client_stays_in_its_thread(self) -> None:
-        async with assent.machine.AsyncClient(object, "jobs", address="/no/daemon") as client:
-            with self.assertRaisesRegex(RuntimeError, "thread of its event loop"):
-                await asyncio.to_thread(lambda: [client.call("add")])
-
-    @async_test
     async def test_unconsumed_watch_pauses_and_resumes(self) -> None:
         async with Daemon() as daemon, Client("jobs", daemon.path) as client:
             watch = client.watch(1)

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import heapq
 import itertools
@@ -475,6 +476,13 @@ class WorkerTest(unittest.TestCase):
         self.assertTrue(cluster.call(Backlog.is_planned))
         cluster.advance(2)
         self.assertFalse(cluster.call(Backlog.is_planned))
+
+
+class AsyncClientTest(unittest.IsolatedAsyncioTestCase):
+    async def test_client_stays_in_its_thread(self) -> None:
+        async with am.AsyncClient(object, "jobs", address="/no/daemon") as client:
+            with self.assertRaisesRegex(RuntimeError, "thread of its event loop"):
+                await asyncio.to_thread(lambda: [client.call("add")])
 
 
 class InterruptTest(unittest.TestCase):
