@@ -287,6 +287,12 @@ void probe_paths(const Issuer& issuer, JoinFacts& facts) {
     }
 }
 
+// Returns whether an interrupted join with the same token has written all files of this host.
+bool has_installed(const JoinFacts& facts) {
+    const pb::AgentState& state = facts.host.state;
+    return state.command() == facts.token && state.phase() >= pb::AgentState::STARTING;
+}
+
 JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
     JoinFacts facts;
     facts.host = collect_host_facts(options);
@@ -317,7 +323,10 @@ JoinFacts collect_join_facts(const Issuer& issuer, const JoinOptions& options) {
         listed != cluster.nodes.end() && listed->state() == pb::NodeIntent::ACTIVE;
     facts.local =
         is_member ? *listed : describe_local_node(facts.host, options, [&] { return local_ip; });
-    if (is_owned_by_assent(cluster.corosync_conf) && (!is_member || options.replaces_node)) {
+    // The probe occupies corosync's port, and a corosync that starts meanwhile stays without a
+    // link. Probe only before an installation, which restarts corosync.
+    const bool will_install = !is_member || (options.replaces_node && !has_installed(facts));
+    if (is_owned_by_assent(cluster.corosync_conf) && will_install) {
         print_progress("Testing the connections to the nodes and the arbiters");
         probe_paths(issuer, facts);
     }
@@ -612,14 +621,12 @@ SetupPlan plan_join(const JoinFacts& facts, const JoinOptions& options) {
         (has_cluster_key || section_of(keys, "nodelist") == section_of(theirs, "nodelist"));
     const bool is_resuming =
         host.state.command().starts_with("join") && host.state.phase() != pb::AgentState::FINISHED;
-    const bool has_installed =
-        host.state.command() == facts.token && host.state.phase() >= pb::AgentState::STARTING;
     if (is_listed && !matches_options(plan.node, options))
         plan.refuse(kAlreadyMember,
                     fmt::format("this host is already a member as {}, whose name and addresses "
                                 "this command cannot change",
                                 describe_node(plan.node)));
-    if (!is_in_cluster || !has_installed) {
+    if (!is_in_cluster || !has_installed(facts)) {
         const bool replaces_data = options.replaces_node || host.is_removed;
         const bool configures_corosync =
             !is_in_cluster || (is_owned_by_assent(host.corosync_conf) && replaces_data);

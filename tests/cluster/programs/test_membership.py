@@ -91,6 +91,17 @@ def test_every_interrupted_command_can_be_repeated():
         wait_no_findings(alpha)
 
 
+def test_resumed_replacement_leaves_the_ports_to_the_starting_services():
+    with fresh_hosts(2) as (operator, arbiter, alpha, beta):
+        set_up_pair(operator, arbiter)
+        operator.ctl(alpha, "cluster token")
+        join, probe = "cluster join --replace --yes TOKEN", "Testing the connections"
+        assert probe in operator.ctl(beta, f"{join} --dry-run")
+        assert operator.interrupt(beta, join, 2)
+        assert probe not in operator.ctl(beta, join)
+        wait_writable(beta)
+
+
 @pytest.mark.parametrize("steps", [1, 2, 3, 4])
 def test_single_node_keeps_writing_if_a_joining_host_dies(steps):
     with fresh_hosts(2) as (operator, _, alpha, beta):
