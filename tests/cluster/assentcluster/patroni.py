@@ -197,7 +197,7 @@ class Lab(Databases):
             Client(host).wait_ready()
             host.run("install", "-m", "644", "/etc/assent-etcd/server.crt", "/etc/patroni")
         self._login = f'username: patroni, password: "{password}"'
-        self._set_patroni_store(f'{{host: "127.0.0.1:2379", {self._login}}}')
+        self._set_patroni_store(f'{{host: "127.0.0.1:2379", use_proxies: true, {self._login}}}')
         enable(self.cluster[1])
         root_password = self.cluster[1].run("cat", "/etc/assent-etcd/root.password").stdout.strip()
         self.store_token = Client(self.cluster[1]).log_in("root", root_password).token
@@ -208,7 +208,7 @@ class Lab(Databases):
         )
 
     def connect_patroni_to_local_store(self):
-        self._set_patroni_store(f'{{host: "127.0.0.1:2379", {self._login}}}')
+        self._set_patroni_store(f'{{host: "127.0.0.1:2379", use_proxies: true, {self._login}}}')
         store = Client(self.cluster[1], token=self.store_token)
         store.call("auth/disable")
         for name in ("root", "patroni"):
