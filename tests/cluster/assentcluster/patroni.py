@@ -316,6 +316,10 @@ class Lab(Databases):
                 "/service/main/sync"
             ):
                 raise ValueError("the replica is not the synchronous standby yet")
+            if self.settings.get("failsafe_mode") and f'"{NAMES[3 - primary]}"' not in store.get(
+                "/service/main/failsafe"
+            ):
+                raise ValueError("the primary has not listed the replica for failsafe mode yet")
             if not self.on_etcd:
                 self._check_store(primary)
             return primary
