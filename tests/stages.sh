@@ -279,8 +279,7 @@ stage_vm() { build all && run_pytest -m vm "$@"; }
 
 stage "arm64 ..." "the unit tests and a restore under qemu-user [root, amd64, a Debian mirror]"
 stage_arm64() {
-    local programs=(src/admin/assentctl/assentctl src/daemon/assentd/assentd
-        examples/allocator/allocator) emulate=$top/tools/emulate-arm64
+    local emulate=$top/tools/emulate-arm64
     [ -z "$wants_help" ] || return 0
     if [[ $* != restore ]]; then
         use arm64
@@ -290,10 +289,10 @@ stage_arm64() {
     fi
     [[ $# -eq 0 || $* == restore ]] || return 0
     use arm64
-    build "${programs[@]}"
+    build all
     export ASSENT_ARM64_BUILD=$build_dir
     use quick
-    build "${programs[@]}"
+    build src/admin/assentctl/assentctl src/daemon/assentd/assentd examples/allocator/allocator
     wrapper=$emulate run_pytest core/test_arm64.py
 }
 

@@ -18,6 +18,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <map>
@@ -271,12 +272,12 @@ int ftruncate64(int fd, off64_t size) noexcept { return ftruncate(fd, size); }
 
 int unlink(const char* path) noexcept {
     prepare_removal(path);
-    return int(syscall(SYS_unlink, path));
+    return unlinkat(AT_FDCWD, path, 0);
 }
 
 int rename(const char* from, const char* to) noexcept {
     prepare_removal(to);
-    return int(syscall(SYS_rename, from, to));
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
 }
 
 int clock_gettime(clockid_t id, timespec* t) noexcept {
