@@ -7,41 +7,58 @@
 #include <unistd.h>
 
 #include <atomic>
-#include <cstdio>
+#include <chrono>
+#include <condition_variable>
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 #include <iterator>
 #include <mutex>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "common/base/scoped_signal_block.h"
 
 namespace assent {
 
 namespace {
 
-// libqb 2.0.6 limits a line to 512 bytes, including its own prefix.
 constexpr size_t kMaxLineBytes = 480;
-
-// The current log level, or -1 while the log is closed.
-std::atomic<int> g_level{-1};
-// Serializes calls to libqb, whose lookup of call sites is not thread-safe.
-std::mutex g_mutex;
+constexpr size_t kMaxQueuedBytes = 500'000;
+constexpr std::chrono::seconds kFlushTimeout{10};
 
 const char* const kLevelNames[] = {"emerg",   "alert",  "crit", "error",
                                    "warning", "notice", "info", "debug"};
 
-// Installs filters that pass all of assent's log lines. The filters are never changed, because a
-// new filter would also discard lines that are already queued. ASSENT_LOG checks the log level
-// instead.
-void set_filters() {
-    for (int target : {int(QB_LOG_SYSLOG), int(QB_LOG_STDERR)}) {
-        qb_log_filter_ctl(target, QB_LOG_FILTER_CLEAR_ALL, QB_LOG_FILTER_FILE, "*", LOG_TRACE);
-        for (const char* source_directory : {"src/", "tests/"})
-            qb_log_filter_ctl(target, QB_LOG_FILTER_ADD, QB_LOG_FILTER_FILE_REGEX, source_directory,
-                              LOG_DEBUG);
-        // Pass only warnings and errors from libqb itself, because its debug output is very
-        // verbose.
-        qb_log_filter_ctl(target, QB_LOG_FILTER_ADD, QB_LOG_FILTER_FILE, "*", LOG_WARNING);
-    }
+struct Line {
+    int level;
+    std::time_t time;
+    std::string text;
+};
+
+// The lines that wait for the log thread. libqb 2.0.6 has such a thread too, but that thread blocks
+// every caller while it writes (findings/log-thread-blocks-caller.sh), and it can exit before it
+// has written the last line.
+struct Queue {
+    // Guards the following fields. Nobody holds it during I/O.
+    std::mutex mutex;
+    std::condition_variable changed;
+    std::vector<Line> lines;
+    size_t bytes = 0;
+    // The number of lines that were discarded after the last one in `lines`.
+    size_t dropped_count = 0;
+    bool has_thread = false;
+};
+
+// The queue is never destroyed, because the log thread can still run when the process exits.
+Queue& log_queue() {
+    static Queue* const queue = new Queue;
+    return *queue;
 }
+
+// The current log level, or -1 while the log is closed. It changes only under the queue's mutex.
+std::atomic<int> g_level{-1};
 
 // Returns true if systemd has connected standard error to the journal. Syslog output also goes to
 // the journal, so logging to both would duplicate every line.
@@ -52,36 +69,81 @@ bool is_stderr_journal() {
            fmt::format("{}:{}", status.st_dev, status.st_ino) == journal;
 }
 
+void write_line(const Line& line, bool to_stderr) {
+    ::syslog(line.level, "%s", line.text.c_str());
+    if (!to_stderr) return;
+    std::tm local{};
+    char time[32] = "";
+    std::strftime(time, sizeof time, "%b %d %T", ::localtime_r(&line.time, &local));
+    const std::string text = fmt::format("{} {:7} {}\n", time, kLevelNames[line.level], line.text);
+    // A failure cannot be reported anywhere.
+    [[maybe_unused]] const ssize_t written = ::write(STDERR_FILENO, text.data(), text.size());
+}
+
+// Writes the queued lines until the log is closed and the queue is empty.
+void run_log_thread(const std::string& name, bool to_stderr) {
+    ::pthread_setname_np(::pthread_self(), "log");
+    ::openlog(name.c_str(), LOG_PID, LOG_DAEMON);
+    Queue& queue = log_queue();
+    std::unique_lock lock(queue.mutex);
+    for (;;) {
+        queue.changed.wait(lock, [&] { return !queue.lines.empty() || g_level < 0; });
+        if (queue.lines.empty()) break;
+        std::vector<Line> lines = std::exchange(queue.lines, {});
+        const size_t dropped_count = std::exchange(queue.dropped_count, 0);
+        queue.bytes = 0;
+        lock.unlock();
+        if (dropped_count > 0)
+            lines.push_back({LOG_ERR, std::time(nullptr),
+                             fmt::format("discarded {} log lines, because syslog or standard "
+                                         "error did not accept them in time",
+                                         dropped_count)});
+        for (const Line& line : lines) write_line(line, to_stderr);
+        lock.lock();
+    }
+    ::closelog();
+    queue.has_thread = false;
+    queue.changed.notify_all();
+}
+
+void log_libqb_line(int32_t, qb_log_callsite* site, timespec*, const char* text) {
+    ASSENT_LOG(site->priority, "{}", text);
+}
+
+// Passes on only the warnings and errors of libqb, because its debug output is very verbose.
+void forward_libqb_lines() {
+    qb_log_init("libqb", LOG_DAEMON, LOG_WARNING);
+    qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_ENABLED, QB_FALSE);
+    const int32_t target = qb_log_custom_open(log_libqb_line, nullptr, nullptr, nullptr);
+    qb_log_filter_ctl(target, QB_LOG_FILTER_ADD, QB_LOG_FILTER_FILE, "*", LOG_WARNING);
+    qb_log_ctl(target, QB_LOG_CONF_ENABLED, QB_TRUE);
+}
+
 }  // namespace
 
 void log_open(const LogOptions& options) {
-    std::lock_guard lock(g_mutex);
-    if (g_level >= 0) return;
-    const bool to_stderr = options.foreground && !is_stderr_journal();
-    qb_log_init(options.name.c_str(), LOG_DAEMON, uint8_t(options.level));
-    set_filters();
-    qb_log_format_set(QB_LOG_SYSLOG, "%b");
-    qb_log_format_set(QB_LOG_STDERR, "%t %7p %b");
-    qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_ENABLED, QB_TRUE);
-    if (to_stderr) qb_log_ctl(QB_LOG_STDERR, QB_LOG_CONF_ENABLED, QB_TRUE);
-    // Keep these calls last: libqb requires fully configured targets before threading is enabled.
-    qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_THREADED, QB_TRUE);
-    if (to_stderr) qb_log_ctl(QB_LOG_STDERR, QB_LOG_CONF_THREADED, QB_TRUE);
-    qb_log_thread_start();
+    static std::once_flag once;
+    std::call_once(once, forward_libqb_lines);
+    Queue& queue = log_queue();
+    const std::lock_guard lock(queue.mutex);
+    if (queue.has_thread) return;
+    const ScopedSignalBlock signal_block;
+    std::thread(run_log_thread, options.name, options.foreground && !is_stderr_journal()).detach();
+    queue.has_thread = true;
     g_level = options.level;
 }
 
 void log_close() {
-    std::lock_guard lock(g_mutex);
-    if (g_level < 0) return;
+    Queue& queue = log_queue();
+    std::unique_lock lock(queue.mutex);
     g_level = -1;
-    qb_log_fini();
+    queue.changed.notify_all();
+    queue.changed.wait_for(lock, kFlushTimeout, [&] { return !queue.has_thread; });
 }
 
 void log_set_level(int level) {
-    std::lock_guard lock(g_mutex);
-    if (g_level < 0) return;
-    g_level = level;
+    const std::lock_guard lock(log_queue().mutex);
+    if (g_level >= 0) g_level = level;
 }
 
 int log_level() { return g_level; }
@@ -96,17 +158,23 @@ const char* log_level_name(int level) { return kLevelNames[level]; }
 
 bool is_log_enabled(int level) { return level <= g_level.load(std::memory_order_relaxed); }
 
-void log_formatted(int level, const char* file, const char* function, unsigned line,
-                   fmt::string_view format, fmt::format_args arguments) {
+void log_formatted(int level, fmt::string_view format, fmt::format_args arguments) {
     char text[kMaxLineBytes];
     const auto result = fmt::vformat_to_n(text, sizeof text - 1, format, arguments);
     *result.out = '\0';
     if (result.size >= sizeof text) std::memcpy(text + sizeof text - 4, "...", 4);
     for (char* c = text; *c; ++c)
         if ((static_cast<unsigned char>(*c) < 0x20 && *c != '\t') || *c == 0x7f) *c = '?';
-    std::lock_guard lock(g_mutex);
+    Queue& queue = log_queue();
+    const std::lock_guard lock(queue.mutex);
     if (g_level < 0) return;
-    qb_log_from_external_source(function, file, "%s", uint8_t(level), line, 0, text);
+    if (queue.bytes >= kMaxQueuedBytes) {
+        ++queue.dropped_count;
+        return;
+    }
+    queue.lines.push_back({level, std::time(nullptr), text});
+    queue.bytes += sizeof(Line) + queue.lines.back().text.size();
+    queue.changed.notify_all();
 }
 
 }  // namespace assent

@@ -1,8 +1,11 @@
 #include <gtest/gtest.h>
+#include <qb/qblog.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <chrono>
 #include <cstdlib>
+#include <future>
 #include <string>
 #include <thread>
 #include <vector>
@@ -36,7 +39,6 @@ size_t count(const std::string& text, const std::string& part) {
     return n;
 }
 
-// This is a single test, because libqb's log can be opened only once per process.
 TEST(Log, LinesFromAllThreadsAreIntactSanitizedAndTruncated) {
     ASSENT_INFO("before it is open: nowhere");
     const std::string text = standard_error([] {
@@ -68,9 +70,62 @@ TEST(Log, LinesFromAllThreadsAreIntactSanitizedAndTruncated) {
     ASSENT_INFO("after it is closed: nowhere");
 }
 
+TEST(Log, ReceivesOnlyWarningsAndErrorsOfLibqb) {
+    const std::string text = standard_error([] {
+        qb_log_from_external_source("connect", "ipcc.c", "first", LOG_WARNING, 1, 0);
+        qb_log_from_external_source("connect", "ipcc.c", "second", LOG_NOTICE, 2, 0);
+    });
+    EXPECT_TRUE(text.ends_with(" warning first\n")) << text;
+}
+
+// The last line usually explains why a daemon exits.
+TEST(Log, CloseWritesTheLastLine) {
+    for (int round = 0; round < 200; ++round) {
+        const std::string text = standard_error([] {
+            ASSENT_NOTICE("starting");
+            ASSENT_ERROR("invalid configuration");
+        });
+        ASSERT_TRUE(text.ends_with(" error   invalid configuration\n")) << text;
+    }
+}
+
+TEST(Log, BlockedOutputDoesNotBlockTheCallerAndDiscardedLinesAreCounted) {
+    int ends[2];
+    ASSERT_EQ(::pipe(ends), 0);
+    const Fd reader(ends[0]);
+    const Fd before(::dup(2));
+    ::dup2(Fd(ends[1]).get(), 2);
+    log_open({"test_log", true, LOG_INFO});
+    // The lines exceed the capacity of the pipe and the queue.
+    constexpr size_t kLineCount = 4'000;
+    auto logging = std::async(std::launch::async, [&] {
+        for (size_t i = 0; i < kLineCount; ++i) ASSENT_INFO("{:x<400};", "");
+    });
+    const auto status = logging.wait_for(std::chrono::seconds(30));
+
+    auto output = std::async(std::launch::async, [&] {
+        std::string text;
+        char buffer[4'096];
+        for (ssize_t size; (size = ::read(reader.get(), buffer, sizeof buffer)) > 0;)
+            text.append(buffer, size_t(size));
+        return text;
+    });
+    logging.get();
+    log_close();
+    ::dup2(before.get(), 2);
+    const std::string text = output.get();
+
+    EXPECT_EQ(status, std::future_status::ready);
+    size_t discarded = 0;
+    const std::string report = "discarded ";
+    for (size_t at = 0; (at = text.find(report, at)) != std::string::npos;)
+        discarded += std::stoul(text.substr(at += report.size(), 10));
+    EXPECT_GT(discarded, 0u);
+    EXPECT_EQ(count(text, "x;\n") + discarded, kLineCount);
+}
+
 // The journal receives both standard error and syslog, so each line must go to only one of them.
 TEST(LogDeathTest, DoesNotWriteToStandardErrorIfItIsTheJournal) {
-    // Re-execute the test in a new process, so that it can open the log again.
     ::testing::FLAGS_gtest_death_test_style = "threadsafe";
     const auto in_service = [](bool journal) {
         struct stat s {};
