@@ -1,12 +1,14 @@
 #include "common/base/log.h"
 
 #include <fmt/format.h>
+#include <poll.h>
 #include <qb/qbdefs.h>
 #include <qb/qblog.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <condition_variable>
 #include <cstdlib>
@@ -26,6 +28,8 @@ namespace {
 
 constexpr size_t kMaxLineBytes = 480;
 constexpr size_t kMaxQueuedBytes = 500'000;
+// Errors may use this additional space, because an error may explain why the daemon exits.
+constexpr size_t kErrorReserveBytes = 50'000;
 constexpr std::chrono::seconds kFlushTimeout{10};
 
 const char* const kLevelNames[] = {"emerg",   "alert",  "crit", "error",
@@ -46,7 +50,7 @@ struct Queue {
     std::condition_variable changed;
     std::vector<Line> lines;
     size_t bytes = 0;
-    // The number of lines that were discarded after the last one in `lines`.
+    // The number of lines that were discarded since `lines` was last empty.
     size_t dropped_count = 0;
     bool has_thread = false;
 };
@@ -76,8 +80,10 @@ void write_line(const Line& line, bool to_stderr) {
     char time[32] = "";
     std::strftime(time, sizeof time, "%b %d %T", ::localtime_r(&line.time, &local));
     const std::string text = fmt::format("{} {:7} {}\n", time, kLevelNames[line.level], line.text);
-    // A failure cannot be reported anywhere.
-    [[maybe_unused]] const ssize_t written = ::write(STDERR_FILENO, text.data(), text.size());
+    // The parent process may have set O_NONBLOCK. Other failures cannot be reported anywhere.
+    pollfd output{STDERR_FILENO, POLLOUT, 0};
+    while (::write(output.fd, text.data(), text.size()) < 0 && errno == EAGAIN)
+        ::poll(&output, 1, -1);
 }
 
 // Writes the queued lines until the log is closed and the queue is empty.
@@ -168,7 +174,7 @@ void log_formatted(int level, fmt::string_view format, fmt::format_args argument
     Queue& queue = log_queue();
     const std::lock_guard lock(queue.mutex);
     if (g_level < 0) return;
-    if (queue.bytes >= kMaxQueuedBytes) {
+    if (queue.bytes >= kMaxQueuedBytes + (level <= LOG_ERR ? kErrorReserveBytes : 0)) {
         ++queue.dropped_count;
         return;
     }

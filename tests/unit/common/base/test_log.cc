@@ -1,3 +1,4 @@
+#include <fcntl.h>
 #include <gtest/gtest.h>
 #include <qb/qblog.h>
 #include <sys/stat.h>
@@ -89,9 +90,14 @@ TEST(Log, CloseWritesTheLastLine) {
     }
 }
 
-TEST(Log, BlockedOutputDoesNotBlockTheCallerAndDiscardedLinesAreCounted) {
+// The parameter holds the file status flags of standard error.
+class BlockedLog : public ::testing::TestWithParam<int> {};
+INSTANTIATE_TEST_SUITE_P(Log, BlockedLog, ::testing::Values(0, O_NONBLOCK));
+
+TEST_P(BlockedLog, DoesNotBlockTheCallerCountsDiscardedLinesAndKeepsErrors) {
     int ends[2];
     ASSERT_EQ(::pipe(ends), 0);
+    ASSERT_EQ(::fcntl(ends[1], F_SETFL, GetParam()), 0);
     const Fd reader(ends[0]);
     const Fd before(::dup(2));
     ::dup2(Fd(ends[1]).get(), 2);
@@ -100,6 +106,7 @@ TEST(Log, BlockedOutputDoesNotBlockTheCallerAndDiscardedLinesAreCounted) {
     constexpr size_t kLineCount = 4'000;
     auto logging = std::async(std::launch::async, [&] {
         for (size_t i = 0; i < kLineCount; ++i) ASSENT_INFO("{:x<400};", "");
+        ASSENT_ERROR("the reason for the exit");
     });
     const auto status = logging.wait_for(std::chrono::seconds(30));
 
@@ -122,6 +129,7 @@ TEST(Log, BlockedOutputDoesNotBlockTheCallerAndDiscardedLinesAreCounted) {
         discarded += std::stoul(text.substr(at += report.size(), 10));
     EXPECT_GT(discarded, 0u);
     EXPECT_EQ(count(text, "x;\n") + discarded, kLineCount);
+    EXPECT_EQ(count(text, "the reason for the exit"), 1u);
 }
 
 // The journal receives both standard error and syslog, so each line must go to only one of them.
