@@ -7,12 +7,12 @@
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
-#include <cstdio>
 #include <mutex>
 #include <utility>
 
 #include "common/base/clock.h"
 #include "common/base/event_fd.h"
+#include "common/base/log.h"
 #include "common/base/worker.h"
 #include "consensus/core/text.h"
 #include "consensus/ledger/state_file.h"
@@ -27,11 +27,11 @@ class ThreadedLedger : public Ledger {
         : env_(env), dir_(options.dir), segment_bytes_(options.segment_bytes),
           quota_bytes_(options.quota_bytes), store_(std::move(store)) {
         failure_handler_ = [dir = dir_](const std::string& message) {
-            fmt::print(stderr,
-                       "assentd: the ledger in {} failed: {}. Exiting because durability can no "
-                       "longer be guaranteed. What to do: check the free disk space and the "
-                       "system log, then restart assentd.\n",
-                       dir, message);
+            ASSENT_ERROR("the ledger in {} failed: {}", dir, message);
+            ASSENT_ERROR(
+                "exiting because durability can no longer be guaranteed. What to do: check the "
+                "free disk space and the system log, then restart assentd");
+            log_close();
             ::_exit(1);
         };
         store_->set_space_waiter(

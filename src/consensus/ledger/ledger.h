@@ -121,7 +121,7 @@ class Ledger {
     virtual LedgerSpace space() const = 0;
 
     // Sets the failure handler. It is called on the writer thread when a write or sync fails for
-    // the first time. The default handler prints the error and calls _exit(1).
+    // the first time. The default handler logs the error and calls _exit(1).
     virtual void on_failure(std::function<void(const std::string&)> handler) = 0;
 
     // Reads durable entries from `from` to at most `last_index` on the calling thread, usually with

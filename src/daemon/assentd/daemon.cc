@@ -12,6 +12,7 @@
 #include "common/settings/document.h"
 #include "consensus/core/text.h"
 #include "consensus/ledger/directory.h"
+#include "daemon/assentd/long_error.h"
 #include "proto/peer.pb.h"
 
 namespace assent {

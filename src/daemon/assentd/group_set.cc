@@ -9,17 +9,12 @@
 #include "common/settings/keys.h"
 #include "consensus/ledger/directory.h"
 #include "daemon/assentd/generation.h"
+#include "daemon/assentd/long_error.h"
 #include "daemon/assentd/quarantine.h"
 
 namespace assent {
 
 static constexpr char kBootstrapFileName[] = "bootstrap.once";
-
-void log_long_error(const std::string& text) {
-    constexpr size_t kMaxChunkBytes = 470;
-    for (size_t offset = 0; offset < text.size(); offset += kMaxChunkBytes)
-        ASSENT_ERROR("{}", text.substr(offset, kMaxChunkBytes));
-}
 
 GroupSet::GroupSet(Loop& loop, ledger::Env& env, const DaemonOptions& options, Hooks hooks)
     : loop_(loop), env_(env), options_(options), hooks_(std::move(hooks)),

@@ -13,10 +13,6 @@
 
 namespace assent {
 
-// Logs an error, splitting it into several lines if necessary, because log lines are truncated at
-// 480 bytes.
-void log_long_error(const std::string& text);
-
 class GroupSet {
   public:
     struct Hooks {

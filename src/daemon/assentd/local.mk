@@ -1,6 +1,7 @@
 # A separate library, because tests of the built-in driver need its thread without the daemon.
 noinst_LIBRARIES += src/daemon/assentd/libassent_runner.a
 src_daemon_assentd_libassent_runner_a_SOURCES = \
+	src/daemon/assentd/long_error.h \
 	src/daemon/assentd/runner.cc src/daemon/assentd/runner.h
 
 noinst_LIBRARIES += src/daemon/assentd/libassent_daemon.a

@@ -22,6 +22,7 @@
 #include "common/settings/keys.h"
 #include "corosync/cmap_adapter.h"
 #include "daemon/assentd/daemon.h"
+#include "daemon/assentd/long_error.h"
 #include "daemon/assentd/permissions.h"
 
 namespace assent {

@@ -6,10 +6,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstdio>
 #include <iterator>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
+#include "daemon/assentd/long_error.h"
 
 namespace assent {
 
@@ -28,9 +29,9 @@ constexpr uint64_t kMaxReplyBytesPerBatch = 1 << 20;
 constexpr int64_t kMaxReplyBatchUs = 5'000;
 constexpr int kDigestNiceness = 10;
 
-void print_and_exit(const std::string& message) {
-    fmt::print(stderr, "assentd: {}\n", message);
-    std::fflush(stderr);
+void log_and_exit(const std::string& message) {
+    log_long_error(message);
+    log_close();
     ::_exit(1);
 }
 
@@ -39,7 +40,7 @@ void print_and_exit(const std::string& message) {
 ApplicationRunner::ApplicationRunner(std::unique_ptr<Application> application,
                                      const RunnerOptions& options, FailureHandler on_failure)
     : options_(options),
-      on_failure_(on_failure ? std::move(on_failure) : FailureHandler(print_and_exit)),
+      on_failure_(on_failure ? std::move(on_failure) : FailureHandler(log_and_exit)),
       application_(std::move(application)), applied_index_(application_->durable_applied()) {
     completions_.applied = applied_index_;
     application_->take_lease_changes(completions_.leases);

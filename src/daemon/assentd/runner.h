@@ -41,7 +41,7 @@ struct RunnerOptions {
 class ApplicationRunner : public ApplicationThread {
   public:
     // Called with a human-readable message on the thread that failed. The handler should terminate
-    // the process. The default handler prints the message and exits.
+    // the process. The default handler logs the message and exits.
     using FailureHandler = std::function<void(const std::string&)>;
 
     // Starts the application thread and the scan thread.

@@ -11,6 +11,7 @@
 #include <random>
 
 #include "common/base/fd.h"
+#include "common/base/log.h"
 #include "consensus/ledger/directory.h"
 #include "ledger_helpers.h"
 
@@ -280,6 +281,7 @@ TEST(LedgerFailureDeathTest, DefaultHandlerTerminatesProcess) {
     ::testing::FLAGS_gtest_death_test_style = "threadsafe";
     EXPECT_EXIT(
         {
+            log_open({.foreground = true});
             FaultEnv env;
             RecoveryInfo recovery;
             auto ledger = Ledger::open(env, test_options(), recovery);
@@ -287,7 +289,7 @@ TEST(LedgerFailureDeathTest, DefaultHandlerTerminatesProcess) {
             ledger->submit(with_sequence(1, make_append_unit(1, 1)));
             wait_for(*ledger, 1);
         },
-        ::testing::ExitedWithCode(1), "the ledger in /ledger failed: .*What to do");
+        ::testing::ExitedWithCode(1), "error   the ledger in /ledger failed: .*What to do");
 }
 
 // When connections have used up all file descriptors, new segments use the reserved descriptors.

@@ -11,6 +11,7 @@
 #include <mutex>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "daemon/assentd/runner.h"
 
 namespace assent {
@@ -563,11 +564,12 @@ TEST_F(RunnerDeathTest, FailureWithoutHandlerTerminatesProcess) {
     ::testing::FLAGS_gtest_death_test_style = "threadsafe";
     EXPECT_EXIT(
         {
+            log_open({.foreground = true});
             start();
             runner_->apply({make_entry(11, "fail")});
             take_until([] { return false; });
         },
-        ::testing::ExitedWithCode(1), "assentd: no space on the disk");
+        ::testing::ExitedWithCode(1), "error   no space on the disk");
 }
 
 TEST_F(RunnerTest, StopDiscardsQueuedWork) {
