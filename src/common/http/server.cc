@@ -24,6 +24,8 @@ namespace {
 constexpr size_t kMaxHeadBytes = 32u << 10;
 // The limit for the bodies of all requests that are being received or handled.
 constexpr size_t kMaxBufferedBytes = 64u << 20;
+// The limit for a body that is read only to be discarded.
+constexpr uint64_t kMaxDiscardedBytes = 16u << 20;
 constexpr const char* kTlsPriorities = "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2";
 
 // Creates the listening socket. This is not left to libmicrohttpd, because the library does not
@@ -154,12 +156,25 @@ struct Server::Callbacks {
             exchange.response_ =
                 self.options_.describe_error(500, fmt::format("internal error: {}", error.what()));
         }
+        if (is_new && should_await_body(exchange.request_)) return MHD_YES;
         if (exchange.response_) return queue_response(exchange);
         if (exchange.is_abandoned_) return MHD_NO;
         if (!is_new) exchange.suspend();
         return MHD_YES;
     } catch (const std::exception&) {
         return MHD_NO;
+    }
+
+    static uint64_t read_body_length(const Request& request) {
+        const std::string length = request.find_header("content-length").value_or("0");
+        return std::strtoull(length.c_str(), nullptr, 10);
+    }
+
+    // Returns whether a refusal must wait for the end of the body. After an earlier response,
+    // libmicrohttpd closes the connection, and the client's send fails before it reads the reason.
+    static bool should_await_body(const Request& request) {
+        const uint64_t length = read_body_length(request);
+        return length > 0 && length <= kMaxDiscardedBytes && !request.find_header("expect");
     }
 
     static Response describe_oversized_body(const Options& options) {
@@ -172,9 +187,7 @@ struct Server::Callbacks {
         exchange.request_ = {method, path, copy_values(exchange.connection_, MHD_GET_ARGUMENT_KIND),
                              copy_values(exchange.connection_, MHD_HEADER_KIND)};
         exchange.response_ = options.screen(exchange.request_);
-        const std::string length = exchange.request_.find_header("content-length").value_or("0");
-        if (!exchange.response_ &&
-            std::strtoull(length.c_str(), nullptr, 10) > options.max_body_bytes)
+        if (!exchange.response_ && read_body_length(exchange.request_) > options.max_body_bytes)
             exchange.response_ = describe_oversized_body(options);
     }
 

@@ -214,6 +214,12 @@ def test_calls_errors_watches_and_credentials():
             file.write(" " * 1_000_001)
         for options in ((), ("-H", "Transfer-Encoding: chunked")):
             expect_error(gateway.request("add", "-d", "@" + large, *options), 413, "invalid")
+        # Many clients read the response only after they have sent the whole body.
+        size = 12_000_000
+        for key, status in ((KEYS["alice"], 413), (KEYS["bob"], 401)):
+            head = f"POST /v1/kv/add HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer alice:{key}\r\n"
+            connection = gateway.connect(f"{head}Content-Length: {size}\r\n\r\n{' ' * size}")
+            assert connection.recv(12) == b"HTTP/1.1 %d" % status
 
         document = gateway.request("openapi.json")[1]
         assert document["paths"]["/v1/kv/get"]["get"]["parameters"][0]["name"] == "name"
