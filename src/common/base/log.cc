@@ -45,7 +45,7 @@ struct Line {
 // every caller while it writes (findings/log-thread-blocks-caller.sh), and it can exit before it
 // has written the last line.
 struct Queue {
-    // Guards the following fields. Nobody holds it during I/O.
+    // Guards the following fields. The mutex is never held during I/O.
     std::mutex mutex;
     std::condition_variable changed;
     std::vector<Line> lines;
@@ -116,7 +116,7 @@ void log_libqb_line(int32_t, qb_log_callsite* site, timespec*, const char* text)
     ASSENT_LOG(site->priority, "{}", text);
 }
 
-// Passes on only the warnings and errors of libqb, because its debug output is very verbose.
+// Forwards only the warnings and errors of libqb, because its debug output is very verbose.
 void forward_libqb_lines() {
     qb_log_init("libqb", LOG_DAEMON, LOG_WARNING);
     qb_log_ctl(QB_LOG_SYSLOG, QB_LOG_CONF_ENABLED, QB_FALSE);
