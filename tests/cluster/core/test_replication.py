@@ -127,7 +127,7 @@ def test_ring_carries_no_data_or_keys_after_a_reload_has_removed_its_cipher(tls)
         master = cluster.start()
         wait_connections(cluster, up=True)
         for host in cluster:
-            host.write_conf(host.read_conf().replace("aes256", "none"))
+            host.write_conf(host.read_conf().replace("aes256", "none").replace("sha256", "none"))
         master.run("corosync-cfgtool", "-R")
         for host in cluster:
             wait_for(lambda h=host: "no-crypto" in find_outage_risks(h), 30, "the finding")
