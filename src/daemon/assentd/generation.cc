@@ -19,6 +19,15 @@ bool may_exist(const std::string& path) {
     return ::access(path.c_str(), F_OK) == 0 || errno != ENOENT;
 }
 
+// Returns a path that does not exist yet. The time alone is not unique, because two removals can
+// fall into one millisecond, and because the wall clock can be set back.
+std::string name_removed_directory(const std::string& group_directory) {
+    for (int64_t time_ms = wall_now_ms();; ++time_ms) {
+        std::string path = fmt::format("{}.removed-{}", group_directory, time_ms);
+        if (::access(path.c_str(), F_OK) != 0) return path;
+    }
+}
+
 }  // namespace
 
 void advance_generation(ledger::Env& env, const std::string& group_directory,
@@ -49,7 +58,7 @@ void advance_generation(ledger::Env& env, const std::string& group_directory,
     }
     if (recorded >= *generation) return;
     if (recorded != kUnknown && may_exist(group_directory)) {
-        const std::string target = fmt::format("{}.removed-{}", group_directory, wall_now_ms());
+        const std::string target = name_removed_directory(group_directory);
         check(env.rename(group_directory, target));
         ASSENT_NOTICE("kept the data of a removed group as {}", target);
         check(env.sync_dir(std::filesystem::path(group_directory).parent_path()));

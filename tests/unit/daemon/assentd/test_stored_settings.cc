@@ -1,6 +1,8 @@
 // Tests the store of the settings, a node's copy of them, and the generations of groups.
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include "common/base/clock.h"
 #include "common/base/files.h"
 #include "common/settings/document.h"
 #include "daemon/assentd/file_stores.h"
@@ -151,6 +153,23 @@ TEST_F(StoredSettings, OnlyALaterGenerationSetsDataAside) {
     EXPECT_THROW(keeps_data(14), Failure);
     EXPECT_TRUE(keeps_data(0));
     EXPECT_FALSE(keeps_data(1));
+}
+
+TEST_F(StoredSettings, RemovedDataGetsAnUnusedName) {
+    const std::string group = directory.path() + "/jobs";
+    advance_generation(ledger::posix_env(), group, 1);
+    directory.write("jobs/ledger", "");
+    // These names remain from earlier removals, after which the wall clock was set back.
+    const int64_t start_ms = wall_now_ms();
+    for (int64_t offset_ms = 0; offset_ms < 2000; ++offset_ms)
+        directory.write(fmt::format("jobs.removed-{}", start_ms + offset_ms), "");
+    advance_generation(ledger::posix_env(), group, 2);
+    EXPECT_FALSE(std::filesystem::exists(group));
+    EXPECT_EQ(std::ranges::count_if(std::filesystem::directory_iterator(directory.path()),
+                                    [](const auto& entry) {
+                                        return exists(entry.path() / "ledger");
+                                    }),
+              1);
 }
 
 }  // namespace
