@@ -16,7 +16,7 @@ namespace assent::settings {
 namespace {
 
 using enum Type;
-constexpr uint64_t kKiB = 1u << 10, kMiB = 1u << 20, kGiB = 1u << 30, kDayMs = 86'400'000;
+constexpr uint64_t kKiB = 1u << 10, kMiB = 1u << 20, kGiB = 1u << 30;
 constexpr Scope kNode = Scope::node, kHost = Scope::host, kCluster = Scope::cluster;
 constexpr Applies kReload = Applies::on_reload, kRestart = Applies::on_restart;
 
