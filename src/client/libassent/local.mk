@@ -37,7 +37,7 @@ assentincludedir = $(includedir)/assent
 assentinclude_HEADERS = include/assent/assent.h include/assent/assent.hpp \
 	include/assent/causes.h include/assent/machine.h include/assent/runtime.h
 src_client_libassent_libassent_la_CXXFLAGS = $(hidden_cxxflags)
-src_client_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 6:1:5 \
+src_client_libassent_libassent_la_LDFLAGS = $(AM_LDFLAGS) -version-info 7:0:6 \
 	-Wl,--version-script=$(top_srcdir)/src/client/libassent/libassent.versions -Wl,-z,nodelete
 src_client_libassent_libassent_la_LIBADD = src/client/libassent/libassent_client.la \
 	src/common/net/libassent_channel.la proto/libclient.la proto/libkv.la $(PROTOBUF_LIBS) \
