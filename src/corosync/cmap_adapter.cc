@@ -212,8 +212,9 @@ int Cmap::set(const std::string& key, const StatusValue& value) {
 }
 
 int Cmap::remove(const std::string& key) {
-    // A key can survive its deletion (findings/trie-key-survives-removal.sh). Do not compensate for
-    // that here, because a stale status key is harmless compared with damage to corosync's map.
+    // With libqb 2.0.6, a key survives its first deletion if a similar key was added while a
+    // listing rested on it. Do not compensate for that here, because a stale status key is harmless
+    // compared with damage to corosync's map.
     const cs_error_t error = cmap_delete(handle_, key.c_str());
     return error == CS_ERR_NOT_EXIST ? CS_OK : error;
 }

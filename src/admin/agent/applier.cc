@@ -75,8 +75,8 @@ void run_corosync_tool(const std::vector<std::string>& command) {
     if (const auto output = run_program(command, kCorosyncTimeout); !output) fail(output.error());
 }
 
-// The exit code of corosync-cfgtool is not reliable (findings/failed-reload-exits-0.sh). After a
-// syntax error, corosync keeps the previous status, and totemconfig_reload_in_progress stays 1.
+// corosync-cfgtool 3.1.10 exits with 0 even if corosync has refused the reload. After a syntax
+// error, corosync keeps the previous status, and totemconfig_reload_in_progress stays 1.
 void require_successful_reload() {
     auto corosync = query_corosync_until(deadline_after(kCorosyncTimeout));
     if (!corosync || corosync->keys["config.reload_status"] != std::to_string(CS_OK) ||
@@ -264,8 +264,8 @@ void Applier::reload_corosync() {
     std::optional<CorosyncInfo> corosync = query();
     // The flag stays set, because a corosync that is starting may have read the old file.
     if (corosync && corosync->not_running) return;
-    // votequorum can keep a value that a reload has deleted, until the next reload
-    // (findings/listing-outlasts-reload.sh).
+    // If a program lists cmap while a reload deletes a key, votequorum of corosync 3.1.7 can keep
+    // the deleted value until the next reload.
     const auto should_reload = [&] {
         return !has_loaded_conf(corosync) || (corosync->is_vote_ignored && !has_repeated_reload_);
     };
@@ -287,7 +287,7 @@ void Applier::reload_corosync() {
             request_reload();
             has_repeated_reload_ = has_loaded_conf(corosync);
         }
-        // The exit code is not reliable (findings/failed-reload-exits-0.sh).
+        // corosync-cfgtool 3.1.10 exits with 0 even if corosync has refused the reload.
         corosync = query();
         if (should_reload()) fail(fmt::format("{}; see 'journalctl -u corosync'", kNotLoaded));
     }

@@ -11,8 +11,8 @@
 
 namespace assent::agent {
 
-// The set of keys is fixed, because cmap can keep a deleted key
-// (findings/trie-key-survives-removal.sh), which would then show a finding that has ended.
+// The set of keys is fixed. With libqb 2.0.6, cmap can keep a deleted key if a similar key was
+// added during a listing, and such a key would show a finding that has ended.
 static StatusKeys make_health_keys(diagnosis::Overview overview) {
     constexpr size_t kMaxValueBytes = 16'000;
     std::set<std::string> ids;

@@ -15,9 +15,8 @@ namespace {
 
 using Kind = Parameter::Kind;
 
-// Later versions of CLI11 treat a value such as "[[11]]" as an escaped form of "[1]"
-// (findings/cli11-halves-nested-array.sh). While it is parsed, such a value therefore ends with
-// this character, which no real argument can contain.
+// CLI11 2.6 treats a value such as "[[11]]" as an escaped form of "[1]". While it is parsed, such a
+// value therefore ends with this character, which no real argument can contain.
 constexpr char kValueTerminator = '\0';
 
 // The program itself, or an entry of the table.

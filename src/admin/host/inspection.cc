@@ -33,7 +33,7 @@ std::string log_only_to_stderr(const std::string& conf) {
     return text + "logging {\nto_stderr: yes\nto_syslog: no\ntimestamp: off\ndebug: off\n}\n";
 }
 
-// "corosync -t" omits the checks of votequorum (findings/conf-test-omits-quorum.sh).
+// "corosync -t" of version 3.1.7 exits before votequorum has checked the section "quorum".
 Result<void> check_quorum_options(const std::string& conf) try {
     Section quorum = section_of(parse_corosync_conf(conf), "quorum");
     if (!quorum["provider"].empty() && quorum["provider"] != "corosync_votequorum")

@@ -42,8 +42,7 @@ struct Line {
 };
 
 // The lines that wait for the log thread. libqb 2.0.6 has such a thread too, but that thread blocks
-// every caller while it writes (findings/log-thread-blocks-caller.sh), and it can exit before it
-// has written the last line.
+// every caller while it writes, and it can exit before it has written the last line.
 struct Queue {
     // Guards the following fields. The mutex is never held during I/O.
     std::mutex mutex;

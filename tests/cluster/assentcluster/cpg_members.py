@@ -97,7 +97,7 @@ def split_memberships(member):
         if member.address + [JOIN] in event.get("joined", []):
             memberships.append([])
             is_member = True
-        # corosync 3.1.7 keeps delivering after cpg_leave(); see findings/corosync-cpg-leave.sh.
+        # corosync 3.1.7 keeps delivering after cpg_leave().
         if not is_member and memberships and member.library == "libcpg":
             continue
         assert is_member, f"{member.address} received {event} while it was not a member"

@@ -62,7 +62,7 @@ def test_both_libraries_have_the_same_ordering_properties(library):
         late.send_line("burst burst-late 300")
         late.send_line("leave")
         if library == "libcpg":
-            # The handle could not join again; see findings/corosync-cpg-leave.sh.
+            # With corosync 3.1.7, a handle that has left gets CS_ERR_EXIST from cpg_join().
             returning = members.start(cluster[1])
         else:
             late.send_line("join")

@@ -28,7 +28,7 @@ from assentcluster.process import Process
 
 pytestmark = pytest.mark.time_limit(400)
 
-# Makes votequorum keep a deleted quorum_votes (findings/listing-outlasts-reload.sh).
+# Lists cmap during a reload, so that votequorum of corosync 3.1.7 keeps a deleted quorum_votes.
 RELOAD_DURING_LISTING = """
 import subprocess
 from ctypes import CDLL, byref, c_uint64, create_string_buffer

@@ -9,7 +9,7 @@ from assentcluster import Cluster, wait_for
 WORLD_SEARCHABLE = 0o755
 
 # Adds a cmap key while a listing rests on a similar key, which then survives its first deletion
-# (findings/trie-key-survives-removal.sh).
+# in libqb 2.0.6.
 ADD_KEY_DURING_LISTING = """
 from ctypes import CDLL, byref, c_uint64, create_string_buffer
 cmap, handle, iterator = CDLL("libcmap.so.4"), c_uint64(), c_uint64()
