@@ -109,6 +109,7 @@ include tests/cluster/local.mk
 include bench/local.mk
 include tests/abi/local.mk
 include tests/manual/local.mk
+include tests/python/local.mk
 include tests/tools/local.mk
 endif
 include bindings/python/local.mk

@@ -28,8 +28,6 @@ dist_assentmachine_DATA = bindings/python/assent/machine/__init__.py \
 allocator_pythondir = $(docdir)/examples/allocator
 dist_allocator_python_SCRIPTS = examples/allocator/allocator.py
 dist_allocator_python_DATA = examples/allocator/test_allocator.py
-script_tests += bindings/python/test_calls.py
-script_tests += bindings/python/test_machine.py bindings/python/test_mistakes.py
 endif
 
 # The installed module loads libassent from this directory, so that it works without ldconfig and
@@ -48,13 +46,3 @@ install-python:
 uninstall-python:
 	rm -f '$(DESTDIR)$(assentpackagedir)/__init__.py'
 .PHONY: install-python uninstall-python
-
-script_tests += bindings/python/test_assent.py
-python_log = bindings/python/test_assent.py.log bindings/python/test_assent.log \
-	bindings/python/test_calls.py.log bindings/python/test_calls.log \
-	bindings/python/test_machine.py.log bindings/python/test_machine.log \
-	bindings/python/test_mistakes.py.log bindings/python/test_mistakes.log
-$(python_log): src/client/libassent/libassent.la
-EXTRA_DIST += bindings/python/test_assent.py bindings/python/scripted_daemon.py \
-	bindings/python/test_calls.py \
-	bindings/python/test_machine.py bindings/python/test_mistakes.py

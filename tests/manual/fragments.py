@@ -14,9 +14,8 @@ import unittest
 from dataclasses import dataclass
 from typing import Awaitable, Callable, Dict, List, Union
 
-sys.path.insert(
-    0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../bindings/python")
-)
+for directory in ("../../bindings/python", "../python"):
+    sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), directory))
 
 from scripted_daemon import (  # noqa: E402 (needs the sys.path entry above)
     STEP_TIMEOUT,

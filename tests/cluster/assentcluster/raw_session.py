@@ -5,9 +5,7 @@ import socket
 import struct
 import sys
 
-sys.path.insert(
-    0, os.path.join(os.path.dirname(os.path.realpath(__file__)), "../../../bindings/python")
-)
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.realpath(__file__)), "../../python"))
 from scripted_daemon import message, parse  # noqa: E402 (needs the sys.path entry above)
 
 SOCKET = "/run/assent/assentd.sock"

@@ -1,4 +1,4 @@
-"""Tests the Python state machine API on real clusters. bindings/python/test_machine.py tests the
+"""Tests the Python state machine API on real clusters. tests/python/test_machine.py tests the
 parts that need no daemon.
 """
 

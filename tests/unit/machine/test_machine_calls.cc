@@ -1,4 +1,4 @@
-// Tests calls between the versions of a C++ class. bindings/python/test_calls.py has the cases that
+// Tests calls between the versions of a C++ class. tests/python/test_calls.py has the cases that
 // do not depend on the language.
 #include <gtest/gtest.h>
 

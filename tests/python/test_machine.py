@@ -32,7 +32,7 @@ from time import time as get_time
 from typing import Any, Callable, ClassVar, Optional
 from unittest import mock
 
-DIRECTORY = os.path.dirname(os.path.abspath(__file__))
+DIRECTORY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../bindings/python")
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
 sys.path.insert(0, DIRECTORY)
 

@@ -23,7 +23,7 @@ from unittest import mock
 from uuid import UUID, uuid4
 
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../bindings/python"))
 
 import assent.machine as am  # noqa: E402 (needs the sys.path entry above)
 from assent.machine import Context, _native, command, query  # noqa: E402

@@ -16,7 +16,7 @@ from collections import defaultdict
 from typing import Any, Awaitable, Callable, DefaultDict, List
 
 os.environ.setdefault("ASSENT_LIBRARY", os.path.abspath("src/client/libassent/.libs/libassent.so"))
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../bindings/python"))
 
 import assent  # noqa: E402 (needs the sys.path entry above)
 import assent.machine  # noqa: E402
@@ -666,7 +666,7 @@ class TestImport(unittest.TestCase):
             program = f"import sys; sys.version_info = (3, 9); import {module}"
             result = subprocess.run(
                 [sys.executable, "-B", "-c", program],
-                cwd=os.path.dirname(os.path.abspath(__file__)),
+                cwd=os.path.join(os.path.dirname(__file__), "../../bindings/python"),
                 capture_output=True,
                 text=True,
                 check=False,
