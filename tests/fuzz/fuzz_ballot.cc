@@ -50,7 +50,7 @@ void check_copies(const std::string* copies) {
         const BlockError error =
             decode_state(std::string_view(copies[i]).substr(0, kBlockBytes), decoded[i]);
         intact[i] = error == BlockError::none;
-        newer = newer || error == BlockError::newer || error == BlockError::older;
+        newer = newer || error == BlockError::unknown_format;
     }
     StateFile file(env, kDir);
     StateBlock loaded, reloaded;

@@ -291,7 +291,8 @@ class SessionPool {
 };
 
 [[noreturn]] void serve() {
-    for (const char* path : {kAgentStatePath, kSettingsCopyPath}) settings::refuse_older_file(path);
+    for (const char* path : {kAgentStatePath, kSettingsCopyPath})
+        settings::refuse_unknown_format(path);
     Monitor monitor;
     // `cluster create` and `cluster join` create this file, and then restart the agent.
     if (::access(kAgentStatePath, F_OK) != 0) {

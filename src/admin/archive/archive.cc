@@ -9,6 +9,7 @@
 
 #include "common/base/crc32c.h"
 #include "common/base/exit_code.h"
+#include "common/base/unknown_format.h"
 #include "common/codec/backlog_records.h"
 #include "common/codec/member_table.h"
 #include "common/tar/tar_file.h"
@@ -126,7 +127,7 @@ Manifest parse_manifest(const std::string& text,
         return true;
     });
     if (json.at("format") != kArchiveFormat)
-        reject_archive("its format requires another version of assent");
+        reject_archive(describe_unknown_format("it", json.at("format"), kArchiveFormat));
     const uint32_t checksum = json.at("checksum");
     json.erase("checksum");
     Manifest manifest{
@@ -151,8 +152,6 @@ Manifest parse_manifest(const std::string& text,
     if (checksum != crc32c(dump_manifest(json)) ||
         std::ranges::any_of(manifest.time + manifest.host, is_control))
         reject_archive("its manifest is corrupt");
-    if (!json.contains("backlogs"))
-        reject_archive("it was made by a version of assent before 0.12.0, which is not supported");
     json.at("backlogs").get_to(manifest.backlogs);
     return manifest;
 } catch (const ManifestJson::exception&) {

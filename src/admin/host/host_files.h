@@ -67,7 +67,7 @@ struct SavedSettings {
 };
 
 // Drops the keys and values that this version does not accept from the cluster's settings and from
-// assent.conf, so that their defaults apply. The backup may have been made by version 0.12.0.
+// assent.conf, so that their defaults apply.
 SavedSettings adapt_saved_settings(HostFiles files);
 
 }  // namespace assent::admin

@@ -82,7 +82,7 @@ MissedRemovals find_missed_removals(const pb::RemovalState& subject,
 }  // namespace
 
 pb::AgentState read_agent_state() {
-    settings::refuse_older_file(kAgentStatePath);
+    settings::refuse_unknown_format(kAgentStatePath);
     pb::AgentState state;
     if (const auto read = settings::read_sealed_file(kAgentStatePath, state); !read)
         fail(read.error() +

@@ -155,7 +155,7 @@ HostFacts collect_host_facts(const NodeOptions& options) {
                              path),
                  ExitCode::usage);
     }
-    settings::refuse_older_file(kSettingsCopyPath);
+    settings::refuse_unknown_format(kSettingsCopyPath);
     const pb::ClusterSettings copy = try_read_settings_copy();
     HostFacts host{read_host_name(),
                    read_conf_text(kCorosyncConfPath),

@@ -32,12 +32,6 @@ constexpr const char* kAdvice =
     "this as a new arbiter. Do not restore the file from a backup, because an arbiter that has "
     "lost some records could contradict its earlier votes.";
 
-constexpr const char* kOlderRecordsMessage =
-    " was written by an older version of assent, in a format that this version cannot read. "
-    "Nothing was changed. What to do: if no cluster of the older version needs this arbiter, move "
-    "the file aside, and add the arbiter to each new cluster. Otherwise, reinstall that version. "
-    "See 'Data from older versions' in the runbook.";
-
 uint64_t random_number() {
     std::random_device device;
     return uint64_t(device()) << 32 | device();
@@ -174,14 +168,9 @@ void RecordFile::load_header() {
         const std::optional<std::string> page = read_page(*file_, offset);
         if (!page) continue;
         ledger::SegmentBlock block;
-        switch (decode_segment(std::string_view(*page).substr(0, ledger::kBlockBytes), block)) {
-            case ledger::BlockError::none: break;
-            case ledger::BlockError::newer:
-                throw Failure(path_ + ledger::kNewerVersionMessage, kExitConfig);
-            case ledger::BlockError::older:
-                throw Failure(path_ + kOlderRecordsMessage, kExitConfig);
-            case ledger::BlockError::damaged: continue;
-        }
+        const std::string_view header = std::string_view(*page).substr(0, ledger::kBlockBytes);
+        ledger::refuse_unknown_format(path_, header);
+        if (decode_segment(header, block) != ledger::BlockError::none) continue;
         if (block.number != kSegmentNumber || 2 * block.capacity != file_bytes ||
             block.capacity % kPageBytes != 0)
             continue;

@@ -23,11 +23,11 @@ base_sources = \
 	src/common/base/event_fd.cc src/common/base/event_fd.h \
 	src/common/base/exit_code.h \
 	src/common/base/failure.h \
-	src/common/base/older_data.h \
 	src/common/base/fd.h \
 	src/common/base/file_system_space.h \
 	src/common/base/file_watch.h \
 	src/common/base/files.h \
+	src/common/base/unknown_format.h \
 	src/common/base/hex.h \
 	src/common/base/histogram.h \
 	src/common/base/lease_clock.h \

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/crc32c.h"
+#include "common/base/unknown_format.h"
 
 namespace assent {
 namespace {
@@ -62,10 +63,7 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& he
         return Error{"not an assent snapshot file"};
     const auto version = uint32_t(read_little_endian(bytes, 8, 4));
     if (version != kSnapshotVersion)
-        return Error{
-            fmt::format("the snapshot has format version {}, but this assentctl supports only "
-                        "version {}. Restore it with the {} version of assent that saved it",
-                        version, kSnapshotVersion, version < kSnapshotVersion ? "older" : "newer")};
+        return Error{describe_unknown_format("the snapshot", version, kSnapshotVersion)};
     const uint64_t name_size = read_little_endian(bytes, 52, 4);
     const uint64_t checksummed_size = kFixedHeaderBytes + name_size + kHistoryBytes;
     if (name_size > kMaxGroupNameBytes ||

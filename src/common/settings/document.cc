@@ -3,11 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <set>
 
 #include "common/base/crc32c.h"
 #include "common/base/files.h"
-#include "common/base/older_data.h"
+#include "common/base/unknown_format.h"
 #include "common/settings/config.h"
 #include "common/settings/keys.h"
 
@@ -18,19 +19,25 @@ void require_valid(bool is_valid, const std::string& problem) {
     if (!is_valid) throw Failure(problem, kExitConfig);
 }
 
+constexpr std::string_view kSealPrefix = "assent ";
+
+// After format 2, the checksum also covers the format's number. A damaged number therefore cannot
+// be mistaken for a later format.
 std::string make_seal(std::string_view bytes, uint32_t format) {
-    return fmt::format("assent {} {:08x}\n", format, crc32c(bytes));
+    const uint32_t checksum = crc32c(bytes) ^ (format > 2 ? format : 0);
+    return fmt::format("{}{} {:08x}\n", kSealPrefix, format, checksum);
 }
 
 std::string_view strip_seal(std::string_view contents) {
     return contents.substr(contents.find('\n') + 1);
 }
 
-// Returns the format of a file, or 0 if the file is damaged or has a newer format.
+// Returns the format of a file, or 0 if the file is damaged.
 uint32_t find_seal_format(std::string_view contents) {
-    uint32_t format = kSealFormat;
-    while (format && !contents.starts_with(make_seal(strip_seal(contents), format))) --format;
-    return format;
+    const std::string_view number = contents.substr(std::min(contents.size(), kSealPrefix.size()));
+    uint32_t format = 0;
+    std::from_chars(number.data(), number.data() + number.size(), format);
+    return contents.starts_with(make_seal(strip_seal(contents), format)) ? format : 0;
 }
 
 }  // namespace
@@ -198,14 +205,15 @@ std::string seal_message(const google::protobuf::MessageLite& message) {
 bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message,
                     uint32_t min_format) {
     const std::string_view bytes = strip_seal(contents);
-    return find_seal_format(contents) >= min_format &&
+    const uint32_t format = find_seal_format(contents);
+    return format >= min_format && format <= kSealFormat &&
            message.ParseFromArray(bytes.data(), int(bytes.size()));
 }
 
-void refuse_older_file(const std::string& path) {
+void refuse_unknown_format(const std::string& path) {
     const auto contents = read_file(path, 2 * kMaxDocumentBytes);
     const uint32_t format = contents && *contents ? find_seal_format(**contents) : 0;
-    if (format && format < kSealFormat) throw make_older_data_error(path);
+    if (format && format != kSealFormat) throw make_unknown_format_error(path, format, kSealFormat);
 }
 
 Result<bool> read_sealed_file(const std::string& path, google::protobuf::MessageLite& message) {

@@ -76,9 +76,9 @@ std::string seal_message(const google::protobuf::MessageLite& message);
 // `min_format` and kSealFormat.
 bool unseal_message(std::string_view contents, google::protobuf::MessageLite& message,
                     uint32_t min_format = kSealFormat);
-// Throws Failure if `path` is an intact file of an older format. Call it before read_sealed_file()
+// Throws Failure if `path` is an intact file of another format. Call it before read_sealed_file()
 // wherever an unusable file would be ignored, replaced or treated as damage.
-void refuse_older_file(const std::string& path);
+void refuse_unknown_format(const std::string& path);
 // Reads such a file. Returns false if it is missing, and an error if it is unusable.
 Result<bool> read_sealed_file(const std::string& path, google::protobuf::MessageLite& message);
 

@@ -7,11 +7,6 @@
 
 namespace assent::ledger {
 
-// This message follows the name of a file that has a newer format version.
-constexpr const char* kNewerVersionMessage =
-    " was written by a newer version of assent. Nothing was changed. What to do: install that "
-    "version or a later one.";
-
 // Returns the instructions for a damaged ledger in `dir`. The precondition comes first, because
 // moving the directory away costs this node its vote, and doing so on a majority of the nodes loses
 // the cluster's data. The text is short because log lines are limited to 480 bytes.

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "common/base/crc32c.h"
+#include "common/base/unknown_format.h"
 #include "consensus/wire/entry_codec.h"
 
 namespace assent::ledger {
@@ -78,15 +79,15 @@ void seal_block(std::string& block) {
         .put(crc32c(std::string_view(block).substr(0, kChecksumOffset)));
 }
 
+uint32_t read_version(std::string_view block) { return Reader(block.data() + 8).get<uint32_t>(); }
+
 BlockError check_block(std::string_view bytes, std::string_view magic) {
     if (bytes.size() != kBlockBytes || !bytes.starts_with(magic)) return BlockError::damaged;
     const auto checksum = Reader(bytes.data() + kChecksumOffset).get<uint32_t>();
     if (checksum != crc32c(bytes.substr(0, kChecksumOffset))) return BlockError::damaged;
-    const auto version = Reader(bytes.data() + 8).get<uint32_t>();
-    if (version > kFormatVersion) return BlockError::newer;
-    return version == 0               ? BlockError::damaged
-           : version < kFormatVersion ? BlockError::older
-                                      : BlockError::none;
+    const uint32_t version = read_version(bytes);
+    if (version == 0) return BlockError::damaged;
+    return version == kFormatVersion ? BlockError::none : BlockError::unknown_format;
 }
 
 uint64_t parse_numbered_name(std::string_view prefix, std::string_view name) {
@@ -103,6 +104,13 @@ std::string format_numbered_name(std::string_view prefix, uint64_t number) {
 }
 
 }  // namespace
+
+void refuse_unknown_format(const std::string& path, std::string_view bytes) {
+    for (const std::string_view magic : {kStateMagic, kSegmentMagic}) {
+        if (check_block(bytes, magic) == BlockError::unknown_format)
+            throw make_unknown_format_error(path, read_version(bytes), kFormatVersion);
+    }
+}
 
 std::string encode_state(const StateBlock& state_block) {
     std::string block = new_block(kStateMagic);

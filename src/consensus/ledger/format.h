@@ -23,8 +23,12 @@ constexpr uint64_t kMinSegmentBytes = 3 * 4096;
 // This limit keeps offsets below 4 GiB even if a segment ends with a record of the maximum size.
 constexpr uint64_t kMaxSegmentBytes = 1ull << 30;
 
-// Why a block cannot be decoded. `newer` and `older` refer to its format version.
-enum class BlockError { none, damaged, newer, older };
+// Why a block cannot be decoded.
+enum class BlockError { none, damaged, unknown_format };
+
+// Throws Failure with kExitConfig if `bytes`, which begin the state file or segment at `path`, are
+// an intact block of another format version.
+void refuse_unknown_format(const std::string& path, std::string_view bytes);
 
 // The contents of the files state-a and state-b.
 struct StateBlock {

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "common/base/older_data.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/core/text.h"
 #include "consensus/ledger/advice.h"
@@ -237,10 +236,10 @@ bool has_records(Env& env, const std::string& dir, const StateBlock& state, uint
     if (!file) throw Failure(file.error());
     BufferedReader reader(**file, 0);
     SegmentBlock block;
-    const BlockError error = decode_segment(reader.read(0, kBlockBytes), block);
-    if (error == BlockError::newer) throw Failure(path + kNewerVersionMessage);
-    if (error == BlockError::older) throw make_older_data_error(path);
-    if (error != BlockError::none) block = {state.state.ledger, number, 0, state.salt};
+    const std::string_view header = reader.read(0, kBlockBytes);
+    refuse_unknown_format(path, header);
+    if (decode_segment(header, block) != BlockError::none)
+        block = {state.state.ledger, number, 0, state.salt};
     const Segment segment{number, compute_segment_tag(block), 0, 0, path, std::move(*file)};
     return read_record(reader, segment, kFirstRecordOffset).is_valid;
 }

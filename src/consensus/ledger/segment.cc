@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 
 namespace assent::ledger {
@@ -192,15 +191,12 @@ Segment open_segment(Env& env, const std::string& dir, uint32_t number, const St
     auto size = (*file)->size();
     if (!size) throw Failure(size.error() + "." + recovery_advice(dir));
     SegmentBlock block;
-    const BlockError error =
-        decode_segment(read_page(**file, 0).value_or("").substr(0, kBlockBytes), block);
-    switch (error) {
-        case BlockError::none: break;
-        case BlockError::newer: throw Failure(path + kNewerVersionMessage);
-        case BlockError::older: throw make_older_data_error(path);
-        case BlockError::damaged:
-            block = {state.state.ledger, number,
-                     std::clamp(page_start(*size), kMinSegmentBytes, kMaxSegmentBytes), state.salt};
+    const std::string header = read_page(**file, 0).value_or("").substr(0, kBlockBytes);
+    refuse_unknown_format(path, header);
+    const BlockError error = decode_segment(header, block);
+    if (error == BlockError::damaged) {
+        block = {state.state.ledger, number,
+                 std::clamp(page_start(*size), kMinSegmentBytes, kMaxSegmentBytes), state.salt};
     }
     if (block.ledger != state.state.ledger || block.number != number || block.salt != state.salt) {
         throw Failure(

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "common/base/older_data.h"
 #include "consensus/ledger/advice.h"
 #include "consensus/ledger/segment.h"
 
@@ -13,7 +12,8 @@ namespace {
 
 // Reads and decodes one copy. An unreadable copy counts as damaged. Even if it is intact and newer,
 // its change never took effect, because the other copy lacks that change.
-Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) {
+Result<BlockError> read_copy(File& file, const std::string& path, Env::Access access,
+                             StateBlock& block) {
     // Sync and drop the cache first, because a failed sync may have left data only in the cache.
     if (access == Env::Access::write) {
         if (const Result<void> result = file.sync(); !result) return result.failure();
@@ -23,6 +23,7 @@ Result<BlockError> read_copy(File& file, Env::Access access, StateBlock& block) 
     auto bytes_read = file.read_at(0, bytes.data(), bytes.size());
     if (!bytes_read) return BlockError::damaged;
     bytes.resize(*bytes_read);
+    refuse_unknown_format(path, bytes);
     return decode_state(bytes, block);
 }
 
@@ -40,10 +41,8 @@ bool StateFile::load(StateBlock& block, Env::Access access) {
         auto file = env_.open(path(copy), access);
         if (!file) throw Failure(file.error() + "." + recovery_advice(dir_));
         StateBlock candidate;
-        auto error = read_copy(**file, access, candidate);
+        auto error = read_copy(**file, path(copy), access, candidate);
         if (!error) throw Failure(error.error() + "." + recovery_advice(dir_));
-        if (*error == BlockError::newer) throw Failure(path(copy) + kNewerVersionMessage);
-        if (*error == BlockError::older) throw make_older_data_error(path(copy));
         if (*error == BlockError::none &&
             (!has_valid_copy || candidate.sequence > block.sequence)) {
             block = candidate;

@@ -19,7 +19,7 @@ class FileStore : public Application {
         : env_(env), path_(directory + file) {
         if (const auto made = ledger::make_durable_directory(env, directory, 0700); !made)
             throw Failure(made.error() + ". Check the disk");
-        settings::refuse_older_file(path_);
+        settings::refuse_unknown_format(path_);
         if (const auto read = settings::read_sealed_file(path_, state_); !read)
             throw DamagedStore(read.error());
         durable_ = state_.applied();

@@ -139,7 +139,7 @@ void GroupSet::open_all(NodeId node, const NodeSettings& settings) {
     node_ = node;
     has_bootstrap_file_ = ::access(make_path(kBootstrapFileName).c_str(), F_OK) == 0;
     wanted_ = list_wanted_groups(settings);
-    for (const auto& [name, group] : wanted_) refuse_older_ledger(make_path(name));
+    for (const auto& [name, group] : wanted_) refuse_unknown_ledger(make_path(name));
     // Complete the removals that were interrupted. A failure must not affect the other groups.
     for (const pb::GroupGeneration& item : settings.document.generations()) {
         try {

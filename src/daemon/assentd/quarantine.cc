@@ -16,7 +16,6 @@
 #include "common/base/fd.h"
 #include "common/base/files.h"
 #include "common/base/log.h"
-#include "common/base/older_data.h"
 #include "common/base/quarantine_files.h"
 #include "consensus/ledger/directory.h"
 #include "consensus/ledger/state_file.h"
@@ -124,14 +123,12 @@ void release_reserved_space(const std::string& dir) {
 
 }  // namespace
 
-void refuse_older_ledger(const std::string& dir) {
+void refuse_unknown_ledger(const std::string& dir) {
     for (const char* name : ledger::StateFile::kNames) {
         const std::string path = dir + "/" + name;
         std::string bytes(ledger::kBlockBytes, '\0');
         std::ifstream(path, std::ios::binary).read(bytes.data(), ledger::kBlockBytes);
-        ledger::StateBlock block;
-        if (ledger::decode_state(bytes, block) == ledger::BlockError::older)
-            throw make_older_data_error(path);
+        ledger::refuse_unknown_format(path, bytes);
     }
 }
 
@@ -200,7 +197,7 @@ void quarantine_if_requested(ledger::Env& env, const std::string& dir, bool atta
     const std::string quarantine_dir = dir + "/" + name;
     const auto lock = env.lock(dir);
     if (!lock) throw Failure(lock.error(), 75);
-    refuse_older_ledger(dir);
+    refuse_unknown_ledger(dir);
     const auto files = env.list(dir);
     if (!files) throw Failure(fmt::format("cannot quarantine the group's data: {}", files.error()));
     if (attached && name.starts_with(kQuarantinePrefix)) schedule_rescue(env, dir, name);

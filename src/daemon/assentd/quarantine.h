@@ -25,8 +25,8 @@ struct PendingRescue {
     Index invalid_from;
 };
 
-// Throws Failure if the ledger in `dir` has an older format, whose files must be left in place.
-void refuse_older_ledger(const std::string& dir);
+// Throws Failure if the ledger in `dir` has an unknown format, whose files must be left in place.
+void refuse_unknown_ledger(const std::string& dir);
 
 // Durably schedules the data in group directory `dir` to be quarantined at the next start. Throws
 // Failure on an I/O error. If there is a `rejoin_state`, the next ledger starts with it.

@@ -72,7 +72,7 @@ NodeSettings read_node_settings(const DaemonOptions& options) {
                                           kBuiltInStoreDirectory, kSettingsStoreFile);
     pb::ClusterSettings newest;
     for (const std::string& path : {make_copy_path(options), store}) {
-        settings::refuse_older_file(path);
+        settings::refuse_unknown_format(path);
         pb::SettingsFile file;
         if (const Result<bool> read = settings::read_sealed_file(path, file); !read)
             ASSENT_WARNING("ignoring a copy of the settings: {}", read.error());

@@ -410,14 +410,9 @@ void Group::on_incoming_connection(NodeId node) {
 }
 
 void Group::on_message(wire::Envelope&& envelope, bool via_cpg) {
-    // The event is filled in place, because GCC 14 wrongly warns that the message of a temporary is
-    // uninitialized.
-    Event e(std::in_place_type<event::MessageReceived>);
-    auto& received = std::get<event::MessageReceived>(e);
-    received.header = envelope.header;
-    received.message = std::move(envelope.message);
-    received.via_cpg = via_cpg;
-    run(std::move(e));
+    run(event::MessageReceived{.header = envelope.header,
+                               .message = std::move(envelope.message),
+                               .via_cpg = via_cpg});
 }
 
 void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {

@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "common/base/older_data.h"
+#include "common/base/unknown_format.h"
 #include "consensus/core/text.h"
 #include "daemon/kv/format.h"
 #include "daemon/kv/prefetch.h"
@@ -67,11 +67,7 @@ void Machine::check_format() {
         const auto format = read_number(value);
         if (!format) store_.throw_damaged("the format key is not a number");
         if (*format == kFormat) return;
-        if (*format < kFormat) throw make_older_data_error(store_.name());
-        throw Failure(
-            fmt::format("{} has format {}, but this assentd supports only format {}. Reinstall the "
-                        "newer version of assentd",
-                        store_.name(), *format, kFormat));
+        throw make_unknown_format_error(store_.name(), *format, kFormat);
     }
     store_.scan("", "\xff", [this](std::string_view, std::string_view) -> bool {
         store_.throw_damaged(

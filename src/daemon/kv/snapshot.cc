@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "common/base/crc32c.h"
+#include "common/base/unknown_format.h"
 #include "daemon/kv/effect_log.h"
 #include "daemon/kv/format.h"
 #include "proto/kv.pb.h"
@@ -118,10 +119,7 @@ Result<void> SnapshotLoader::load_record(std::string_view key, std::string_view 
 // Checks the format of the snapshot, and gives the loaded store the current format.
 Result<void> SnapshotLoader::load_format(uint64_t format) {
     if (format < kMinSnapshotFormat || format > kFormat)
-        return Error{
-            fmt::format("the kv snapshot has format {}, but this assentd supports only formats {} "
-                        "to {}. Restore it with the version that saved it",
-                        format, kMinSnapshotFormat, kFormat)};
+        return Error{describe_unknown_format("the kv snapshot", format, kFormat)};
     has_format_ = true;
     return store_.load(kFormatKey, encode_number(kFormat));
 }

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "etcd/store/format_check.h"
+#include "common/base/unknown_format.h"
 #include "etcd/store/validation.h"
 
 namespace assent::etcd {
@@ -12,7 +12,7 @@ Status parse_entry(std::string_view data, pb::Entry& entry) {
     bool is_valid = entry.ParseFromArray(data.data(), int(data.size())) && entry.format() != 0;
     if (is_valid && entry.format() != kEntryFormat) {
         return {Code::invalid_argument,
-                describe_other_format("the write", entry.format(), kEntryFormat)};
+                describe_unknown_format("the write", entry.format(), kEntryFormat)};
     }
     is_valid = is_valid && (!entry.wants_result() || entry.commands_size() == 1);
     for (const pb::Command& command : entry.commands())

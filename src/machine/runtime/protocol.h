@@ -44,15 +44,6 @@ constexpr uint32_t kKnownMethodFlags = ASSENT_METHOD_USE_DISK_RESERVE | ASSENT_M
 constexpr std::string_view kUpgradeHint =
     "If the method is new, upgrade all replicas, and run 'assentctl machine upgrade'";
 
-// Returns the message that refuses stored data of another format. `subject` names that data.
-inline std::string describe_other_format(std::string_view subject, uint32_t format,
-                                         uint32_t supported_format) {
-    return fmt::format(
-        "{} has format {}, but this version of assent supports only format {}. The data is intact. "
-        "Use the version that has written it, or see OTHER FORMATS in assentctl-machine(8)",
-        subject, format, supported_format);
-}
-
 // Returns the specific cause of a status, or 0 if it has only the generic cause of its exit code.
 constexpr assent_cause_t cause_of(assent_call_status_t status) {
     return status == ASSENT_CALL_NO_RESULT ? ASSENT_CAUSE_RESULT_UNAVAILABLE : ASSENT_CAUSE_NONE;

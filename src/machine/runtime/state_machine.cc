@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <ctime>
 
+#include "common/base/unknown_format.h"
 #include "machine/runtime/arguments.h"
 #include "machine/runtime/fatal_error.h"
 #include "machine/runtime/framing.h"
@@ -225,7 +226,7 @@ void StateMachine::apply(const pb::MachineWrite& write, const WriteStamp& stamp,
     }
     if (write.format() != kFormat) {
         const std::string subject = fmt::format("the confirmed write at index {}", stamp.index);
-        throw FatalError(describe_other_format(subject, write.format(), kFormat),
+        throw FatalError(describe_unknown_format(subject, write.format(), kFormat),
                          CS_ERR_NOT_SUPPORTED);
     }
     const bool is_first_write = time_us_ == 0;
@@ -895,7 +896,7 @@ void StateMachine::load(std::string_view bytes, uint64_t index) {
     if (!take_message(bytes, state))
         throw FatalError("the saved state is malformed. Use another checkpoint or backup");
     if (state.format() != kStateFormat) {
-        throw FatalError(describe_other_format("the saved state", state.format(), kStateFormat),
+        throw FatalError(describe_unknown_format("the saved state", state.format(), kStateFormat),
                          CS_ERR_NOT_SUPPORTED);
     }
     const uint32_t previous_version = versions_.group_version();

@@ -24,9 +24,9 @@ pytestmark = pytest.mark.ci
 EXIT_CONFIG = 78
 # This is an Entry with the format 2 and no commands.
 OLD_ENTRY = "\x20\x02"
-# Version 0.12.0 has made this backup and its export. Do not regenerate them with a later build.
-OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/etcd-0.12.0.tar")
-OLD_EXPORT = OLD_BACKUP.with_suffix(".db")
+# A backup whose snapshot has format 2, and the export of the same data.
+OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/etcd-format-2.tar")
+OLD_EXPORT = OLD_BACKUP.with_name("etcd-export.db")
 SAVED_LEASE = "4414520165028554674"
 SAVED_KEYS = [
     dict(key=text("a"), value=text("second"), create_revision="2", mod_revision="3", version="2"),
@@ -84,11 +84,11 @@ def test_old_data_moves_only_through_export_and_import():
         client = Client(host)
         client.put("k", "kept")
         refused = host.try_restore(OLD_BACKUP, "--force")
-        assert refused.rc == 65 and "OTHER FORMATS" in refused.err, str(refused)
+        assert refused.rc == 65 and "has format 2, which" in refused.err, str(refused)
         assert client.get("k") == "kept"
         target = f"{host.directory}/export.db"
         refused = pair.run(host, "export", OLD_BACKUP, "--snapshot", target, check=False)
-        assert refused.returncode == 65 and "OTHER FORMATS" in refused.stderr, refused
+        assert refused.returncode == 65 and "has format 2, which" in refused.stderr, refused
 
         pair.run(host, "import", "--yes", "--snapshot", shutil.copy(OLD_EXPORT, target))
         client.log_in("root", "root")

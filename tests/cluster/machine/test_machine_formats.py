@@ -10,9 +10,9 @@ from assentcluster.tenants import start_tenants
 
 pytestmark = pytest.mark.ci
 
-# Version 0.12.0 has made this backup of Release1. Do not regenerate it with a later build.
-OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/machine-0.12.0.tar")
-REFUSAL = "has format 4, but this version of assent supports only format 6"
+# A backup of Release1 whose state has format 4.
+OLD_BACKUP = Path(TEST_DIRECTORY, "other-formats/machine-format-4.tar")
+REFUSAL = "has format 4, which this version of assent cannot read"
 
 
 def read_old_checkpoint():

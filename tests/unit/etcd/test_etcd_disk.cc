@@ -352,7 +352,7 @@ TEST_F(EtcdFiles, DatabaseOfAnotherFormatIsRefusedAndLeftUntouched) {
             ASSERT_TRUE(files.db().Put({}, "h", header.SerializeAsString()).ok());
         }
         const auto files = read_files(directory_);
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, but", format),
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, which", format),
                             capture_failure([&] { const Database database(path("db")); }));
         EXPECT_TRUE(read_files(directory_) == files);
     }
@@ -366,7 +366,7 @@ TEST_F(EtcdFiles, SnapshotOfAnotherFormatIsRefused) {
         ASSERT_EQ(::pread(file_.get(), start, sizeof start, 0), 4);
         const char byte = char(format);
         ASSERT_EQ(::pwrite(file_.get(), &byte, 1, start[0] & 0x80 ? 3 : 2), 1);
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, but", format),
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, fmt::format("has format {}, which", format),
                             capture_failure([&] { load_snapshot(file_.get(), length); }));
     }
 }
@@ -390,7 +390,7 @@ TEST_F(EtcdFiles, TruncatedSnapshotsAreRejected) {
 
 TEST_F(EtcdFiles, UnsupportedVersionsAreRefusedAndLeftUntouched) {
     for (const uint32_t version : {0u, kStoreVersion + 1}) {
-        const std::string reason = fmt::format("has store version {}, but", version);
+        const std::string reason = fmt::format("has format {}, which", version);
         store_.set_version(version);
         EXPECT_PRED_FORMAT2(testing::IsSubstring, reason,
                             capture_failure([&] { save_and_load(); }));

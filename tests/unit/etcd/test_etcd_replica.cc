@@ -180,7 +180,7 @@ TEST(Entries, OtherFormatsAndMalformedEntriesAreRefused) {
         pb::Entry other;
         other.set_format(format);
         *other.add_commands() = make_put();
-        EXPECT_PRED_FORMAT2(testing::IsSubstring, format ? "OTHER FORMATS" : "does not know",
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, format ? "cannot read" : "does not know",
                             parse_entry(other.SerializeAsString(), entry).message);
     }
     EXPECT_FALSE(parse_entry(encode_forwarded_entry({}), entry).is_ok());

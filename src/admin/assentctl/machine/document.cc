@@ -6,6 +6,7 @@
 #include <cctype>
 #include <map>
 
+#include "common/base/unknown_format.h"
 #include "machine/calls/json.h"
 #include "machine/runtime/framing.h"
 #include "machine/runtime/hash.h"
@@ -139,7 +140,7 @@ Result<std::string> make_document(std::string_view checkpoint) try {
     if (!machine::take_checkpoint_header(body, header) || !machine::take_message(body, state))
         return Error{"it is malformed"};
     if (state.format() != machine::kStateFormat)
-        return Error{machine::describe_other_format("it", state.format(), machine::kStateFormat)};
+        return Error{describe_unknown_format("it", state.format(), machine::kStateFormat)};
     Writer writer;
     writer.begin_map(10);
     write_key(writer, "schema").write_unsigned(1);

@@ -60,11 +60,8 @@ TEST_F(BackupFile, UnusableBackupIsNoticedWhenItIsWritten) {
     }
 }
 
-TEST(BackupManifest, OfAnUnsupportedVersionIsRefused) {
-    const std::string fields = R"({"format":1,"time":"noon","host":"alpha","stale":false,)"
-                               R"("arbiter_key":"","groups":{"kv":"kv"},"files":[])";
-    const std::string text = fmt::format(R"({},"checksum":{}}})", fields, crc32c(fields + "}"));
-    EXPECT_FAILURE(parse_manifest(text, nullptr), "before 0.12.0");
+TEST(BackupManifest, OfAnUnknownFormatIsRefused) {
+    EXPECT_FAILURE(parse_manifest(R"({"format":2})", nullptr), "it has format 2, which");
 }
 
 TEST_F(BackupFile, ErrorsNameTheirCause) {

@@ -64,10 +64,11 @@ TEST_F(SnapshotFile, ReadsBackWrittenSnapshot) {
 TEST_F(SnapshotFile, RefusesOtherFormatVersions) {
     write();
     std::string file = contents();
-    file[8] = char(kSnapshotVersion - 1);
-    EXPECT_NE(error_of(file).find("with the older version"), std::string::npos);
-    file[8] = char(kSnapshotVersion + 1);
-    EXPECT_NE(error_of(file).find("with the newer version"), std::string::npos);
+    for (const uint32_t version : {kSnapshotVersion - 1, kSnapshotVersion + 1}) {
+        file[8] = char(version);
+        EXPECT_NE(error_of(file).find(fmt::format("has format {}, which", version)),
+                  std::string::npos);
+    }
 }
 
 TEST_F(SnapshotFile, DetectsEveryCorruptionAndTruncation) {

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 #include <syslog.h>
 
+#include <fstream>
 #include <functional>
 #include <string>
 
@@ -9,6 +10,7 @@
 #include "common/settings/config.h"
 #include "common/settings/document.h"
 #include "common/settings/keys.h"
+#include "tests/support/temporary_directory.h"
 
 namespace assent {
 namespace {
@@ -413,10 +415,14 @@ TEST(SealedFile, DetectsEveryFlippedBitAndEveryTruncation) {
     pb::ClusterSettings read;
     ASSERT_TRUE(settings::unseal_message(sealed, read));
     EXPECT_EQ(read.SerializeAsString(), make_document().SerializeAsString());
+    const TemporaryDirectory directory;
+    const std::string path = directory.path() + "/settings.copy";
     for (size_t bit = 0; bit < 8 * sealed.size(); ++bit) {
         std::string damaged = sealed;
         damaged[bit / 8] = char(damaged[bit / 8] ^ (1 << bit % 8));
         EXPECT_FALSE(settings::unseal_message(damaged, read)) << bit;
+        std::ofstream(path) << damaged;
+        EXPECT_NO_THROW(settings::refuse_unknown_format(path)) << bit;
         EXPECT_FALSE(settings::unseal_message(sealed.substr(0, bit / 8), read)) << bit;
     }
     EXPECT_FALSE(*settings::read_sealed_file("/no/such/file", read));

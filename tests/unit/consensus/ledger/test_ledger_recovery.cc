@@ -217,9 +217,8 @@ TEST_F(LedgerRecovery, RejectsOtherFormatVersions) {
             const uint32_t crc = crc32c(std::string_view(bytes).substr(0, kBlockBytes - 4));
             for (int i = 0; i < 4; ++i) bytes[kBlockBytes - 4 + i] = char(crc >> (8 * i));
             env_.set_contents(path, bytes);
-            const std::string version_text = change > 0 ? "a newer version" : "an older version";
-            EXPECT_NE(refusal().find(path + " was written by " + version_text), std::string::npos)
-                << refusal();
+            const std::string expected = fmt::format("{} has format {},", path, int(bytes[8]));
+            EXPECT_NE(refusal().find(expected), std::string::npos) << refusal();
         }
         env_.set_contents(path, old);
     }
