@@ -78,8 +78,8 @@ section lint "Stages of ./check lint [tools/install-deps lint]"
 stage format "clang-format"
 stage_format() {
     cd "$top" || exit
-    find src include tests bench examples -regex '.*\.\(cc\|h\|hpp\)' -print0 | within \
-        tools/run-linter clang-format xargs -0 -P "$JOBS" -n 10 clang-format --dry-run -Werror ||
+    tools/list-sources c | grep -v '\.c$' | within \
+        tools/run-linter clang-format xargs -P "$JOBS" -n 10 clang-format --dry-run -Werror ||
         { echo 'To fix the formatting, run: clang-format -i FILE...' && exit 1; }
 }
 
@@ -88,6 +88,9 @@ stage_scripts() { within "$top/tools/check-scripts"; }
 
 stage "python [--fix]" "black, flake8 and mypy"
 stage_python() { within "$top/tools/check-python" "$@"; }
+
+stage tidy-new "clang-tidy on the C and C++ files that were added after 1.0.0-rc1"
+stage_tidy-new() { make_in --keep-going tidy-new; }
 
 stage man "mandoc's checks of the manual pages"
 stage_man() {
@@ -123,6 +126,12 @@ stage_nemesis() {
     if (($#)); then run_cluster_script nemesis "$@"; else stage_cluster -m 'nemesis and ci'; fi
 }
 
+stage release "compile with GCC and -O2, as the packages do"
+stage_release() { use release && stage_build; }
+
+stage "release-quick ..." "the stage quick on that build [root]"
+stage_release-quick() { use release && stage_quick "$@"; }
+
 stage demo "./demo"
 stage_demo() { time_limit=1800 within env -u ASSENT_BUILD "$top/demo"; }
 
@@ -135,10 +144,7 @@ stage_doc() {
 
 section all "./check all adds [tools/install-deps all]"
 
-stage release "compile with GCC and -O2; the next six stages use this build"
-stage_release() { use release && stage_build; }
-
-stage release-unit "the unit tests; also compiles the benchmarks"
+stage release-unit "the unit tests and benchmarks; this and the next five stages use -O2"
 stage_release-unit() { use release && build bench-programs && make_in check-TESTS; }
 
 stage "long-sim [FIRST-SEED]" "the stage mutants, and 2,500 other seeds inside the contract"

@@ -1,5 +1,5 @@
 # The compilation database and clang-tidy.
-EXTRA_DIST += tools/coverage tools/write-compile-commands
+EXTRA_DIST += tools/coverage tools/list-sources tools/older-files tools/write-compile-commands
 
 # Describes each source file separately, which editors need and a recorded unity build would lack.
 # This target compiles nothing, but generates the headers that the sources include.
@@ -19,7 +19,17 @@ tidy_checks = $(addprefix tidy/,$(sort $(filter $(TIDY)%, \
 	$(foreach target,$(filter src_%,$(all_targets)),$(call translation_units_of,$(target))))))
 tidy: $(tidy_checks)
 	@test -n '$^' || { echo 'No library or program is in TIDY="$(TIDY)".' >&2; exit 1; }
+run_clang_tidy = $(AM_V_GEN)$(top_srcdir)/tools/run-linter clang-tidy-22 \
+	clang-tidy-22 --quiet --config-file=$(top_srcdir)/.clang-tidy -p .
 $(tidy_checks): tidy/%: % compile_commands.json
-	$(AM_V_GEN)$(top_srcdir)/tools/run-linter clang-tidy-22 \
-	    clang-tidy-22 --quiet --config-file=$(top_srcdir)/.clang-tidy -p . $<
-.PHONY: tidy $(tidy_checks)
+	$(run_clang_tidy) $<
+
+# The rules for "./check tidy-new". Each new file is checked alone, without the warnings about the
+# headers that it includes. A file that the database lacks, such as a header, gets the options of
+# the most similar file.
+new_sources = $(if $(filter tidy-new,$(MAKECMDGOALS)), \
+	$(shell $(top_srcdir)/tools/list-sources --new c))
+tidy-new: $(addprefix tidy-new/,$(new_sources))
+tidy-new/%: compile_commands.json always
+	$(run_clang_tidy) --header-filter='^$$' $(abs_top_srcdir)/$*
+.PHONY: tidy tidy-new $(tidy_checks)
