@@ -1,5 +1,5 @@
 AC_PREREQ([2.69])
-AC_INIT([assent], [1.0.0~rc1])
+AC_INIT([assent], [1.0.0~rc2])
 AC_CONFIG_SRCDIR([src/consensus/core/replica.h])
 AC_CONFIG_AUX_DIR([build-aux])
 AC_CONFIG_MACRO_DIR([m4])

@@ -1,5 +1,4 @@
-// A JSON value for state machines. <assent/machine.hpp> includes this file. This interface is
-// provisional, so any release may change it.
+// A JSON value for state machines. <assent/machine.hpp> includes this file.
 #ifndef ASSENT_JSON_HPP
 #define ASSENT_JSON_HPP
 

@@ -1,4 +1,4 @@
-// Replicated state machines in C++20. This interface is provisional, so any release may change it.
+// Replicated state machines in C++20.
 //
 // You write an ordinary class. A Replica on each node keeps one object of that class, and a Client
 // calls its methods from any process:

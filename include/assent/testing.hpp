@@ -1,5 +1,4 @@
-// Tests a state machine without a daemon, in any test framework. This interface is provisional, so
-// any release may change it.
+// Tests a state machine without a daemon, in any test framework.
 //
 //     assent::TestCluster<Pool> cluster;
 //     EXPECT_EQ(cluster.call(&Pool::allocate, "alice", 60), "192.0.2.1");

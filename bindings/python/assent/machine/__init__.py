@@ -1,7 +1,5 @@
 """Replicates a Python object across the nodes of a cluster.
 
-This interface is provisional, so any release may change it.
-
     @dataclass
     class Counter:
         value: int = 0

@@ -1,7 +1,5 @@
 """Tests a state machine without a daemon, under pytest, unittest or any other framework.
 
-This interface is provisional, so any release may change it.
-
     def test_lease_expires():
         pool = TestCluster(Pool)
         pool.call(Pool.allocate, "alice", 60)
