@@ -6,5 +6,5 @@ script_tests += tests/python/test_assent.py
 if WITH_MACHINE
 script_tests += $(machine_python_tests)
 endif
-$(python_tests:=.log) $(python_tests:.py=.log): src/client/libassent/libassent.la
+$(python_tests:.py=.log) $(python_tests:.py=.py.log): src/client/libassent/libassent.la
 EXTRA_DIST += $(python_tests) tests/python/scripted_daemon.py
