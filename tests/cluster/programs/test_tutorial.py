@@ -15,17 +15,15 @@ import contextlib
 import pathlib
 import re
 import shutil
-import signal
-import time
 
 import pytest
 
 from assentcluster.build import TOP
-from assentcluster.installation import ORDINARY_USER, TrialCluster, temporary_installation
+from assentcluster.installation import temporary_installation
+from assentcluster.shell import Shell
 
 BLOCK = re.compile(r"^((?:[^\n]+\n)+)\n(<!-- repeat -->\n)?```(\w+)\n(.*?)^```$", re.M | re.S)
 FENCE = re.compile(r"^```\w+$", re.M)
-REPEAT_TIMEOUT_S = 30
 pytestmark = pytest.mark.unprivileged
 
 
@@ -38,50 +36,14 @@ def read_tutorial(first_heading, next_heading):
     return text[text.index(f"\n## {first_heading}") : text.index(f"\n## {next_heading}")]
 
 
-def is_expected_output(output, expected):
-    pieces = (re.escape(" ".join(piece.split())) for piece in expected.split("..."))
-    return re.fullmatch(".*".join(pieces), " ".join(output.split())) is not None
-
-
-class Reader:
-    """A user at a shell, which keeps its directory and its variables between commands."""
+class Reader(Shell):
+    """A user who follows a document."""
 
     def __init__(self, installation):
-        self.installation, self.cluster = installation, None
-        self.directory = pathlib.Path(installation.home, "work")
-        self.directory.mkdir()
-        self.directory.chmod(0o777)
-        self.variables = self.directory / ".variables"
-        self.variables.touch()
-        self.variables.chmod(0o666)
+        super().__init__(installation)
         # The tutorial must put the installation on the PATH itself.
         installation.env["PATH"] = "/usr/local/bin:/usr/bin:/bin"
         self.follow(read_tutorial("1.", "2."))
-
-    def wrap_command(self, command):
-        return "bash", "-c", f". {self.variables}; cd {self.directory}; exec 2>&1; {command}"
-
-    def run(self, command, expected, should_repeat):
-        if re.match(r"assent-try($| --)", command):
-            if self.cluster:
-                self.stop_cluster()
-            argv = self.wrap_command(f"exec {command}")
-            self.cluster = TrialCluster(self.installation, ORDINARY_USER, *argv)
-            assert is_expected_output(self.cluster.read_log(), expected), self.cluster.read_log()
-            return
-        argv = self.wrap_command(f"{command} && export -p >{self.variables}")
-        deadline = time.monotonic() + (REPEAT_TIMEOUT_S if should_repeat else 0)
-        while True:
-            result = self.installation.run(ORDINARY_USER, *argv, timeout=180)
-            if result.returncode == 0 and is_expected_output(result.stdout, expected):
-                break
-            assert time.monotonic() < deadline, (
-                f"$ {command}\nexited with {result.returncode} and printed:\n{result.stdout}\n"
-                f"The document shows:\n{expected}"
-            )
-            time.sleep(0.1)
-        print(f"$ {command}\n{result.stdout}")
-        self.directory = pathlib.Path(re.search(r' PWD="(.*)"', self.variables.read_text())[1])
 
     def follow(self, text):
         blocks = BLOCK.findall(text)
@@ -102,10 +64,6 @@ class Reader:
                 assert path.read_text().count(old) == 1
                 content = path.read_text().replace(old, new)
             path.write_text(content)
-
-    def stop_cluster(self):
-        self.cluster.stop(signal.SIGINT)
-        self.installation.wait_until_no_process_is_left()
 
 
 @contextlib.contextmanager
