@@ -1,0 +1,8 @@
+cmake_minimum_required(VERSION 4.4)
+project(service CXX)
+set(CMAKE_CXX_STANDARD 23)
+find_package(assent REQUIRED)
+foreach(program leader watcher)
+    add_executable(${program} ${program}.cc)
+    target_link_libraries(${program} assent::assent)
+endforeach()
