@@ -41,6 +41,7 @@ tests_cluster_test_fabric_LDADD = $(GTEST_LIBS)
 
 EXTRA_DIST += tests/cluster/claims tests/cluster/core tests/cluster/etcd \
 	tests/cluster/integrations tests/cluster/machine tests/cluster/programs tests/cluster/vm
+EXTRA_DIST += tests/cluster/released
 # Without this rule, make would try to build this directory from machine.cc.
 tests/cluster/machine: ;
 EXTRA_DIST += tests/cluster/ageing tests/cluster/bench-snapshot \
@@ -83,3 +84,16 @@ tests_cluster_assent_test_libassent_cpg_SOURCES = tests/cluster/cpg_member.c
 tests_cluster_assent_test_libassent_cpg_CFLAGS = $(tests_cluster_assent_test_libcpg_CFLAGS) \
 	-DWITH_ASSENT
 tests_cluster_assent_test_libassent_cpg_LDADD = $(cpg_libraries)
+
+# The applications whose data is in tests/cluster/released/data.
+noinst_PROGRAMS += tests/cluster/assent-test-released-worker
+tests_cluster_assent_test_released_worker_SOURCES = tests/cluster/assentcluster/released/worker.c
+tests_cluster_assent_test_released_worker_CFLAGS = $(tests_cluster_assent_test_libcpg_CFLAGS)
+tests_cluster_assent_test_released_worker_LDADD = $(cpg_libraries)
+
+if WITH_MACHINE
+noinst_PROGRAMS += tests/cluster/assent-test-released-journal
+tests_cluster_assent_test_released_journal_SOURCES = \
+	tests/cluster/assentcluster/released/journal.cc
+tests_cluster_assent_test_released_journal_LDADD = src/client/libassent/libassent.la
+endif
