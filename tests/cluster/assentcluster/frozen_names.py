@@ -3,6 +3,7 @@
 import ast
 import dataclasses
 import enum
+import functools
 import importlib
 import inspect
 import pkgutil
@@ -54,6 +55,7 @@ def describe_function(function, is_bound=False):
     return kind + str(inspect.Signature(parameters[is_bound:])).replace("Ellipsis", "...")
 
 
+@functools.cache
 def list_attributes(cls):
     """Returns the names that the class annotates, or that its methods assign to `self`."""
     names = set(vars(cls).get("__annotations__", ()))

@@ -160,7 +160,7 @@ def test_assentctl_has_the_same_commands_and_options():
     assert not problems, "\n".join(problems)
 
 
-# ---- The transcripts, which contain the expected result of each command
+# ---- The transcripts, which contain the expected results. Several share an installation.
 
 
 def find_free_port():
@@ -173,12 +173,10 @@ def find_free_port():
 @pytest.mark.parametrize(
     "transcripts",
     [
-        "rooms-cpp rooms-shell",
-        "rooms-python rooms-shell rooms-http",
-        "own-storage porting",
-        "store operator",
+        "rooms-cpp rooms-shell own-storage porting",
+        "rooms-python rooms-shell rooms-http store operator",
     ],
-    ids=lambda transcripts: transcripts.split()[0],
+    ids=lambda transcripts: transcripts.replace(" ", "+"),
 )
 def test_on_trial_cluster(transcripts):
     with open_terminal(RELEASE) as terminal:
@@ -191,8 +189,8 @@ def test_on_trial_cluster(transcripts):
 @pytest.mark.time_limit(480)
 @pytest.mark.parametrize(
     "transcripts",
-    ["examples", "upgrade", "manual etcd"],
-    ids=lambda transcripts: transcripts.split()[0],
+    ["examples etcd", "upgrade manual"],
+    ids=lambda transcripts: transcripts.replace(" ", "+"),
 )
 def test_on_hosts(transcripts):
     with Cluster() as cluster, open_terminal(RELEASE, cluster) as terminal:
