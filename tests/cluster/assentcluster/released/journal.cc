@@ -126,6 +126,7 @@ struct JournalV2 : JournalV1 {
     using Previous = JournalV1;
 
     int64_t limit_bytes = 0;
+    // NOLINTNEXTLINE(bugprone-derived-method-shadowing-base-method): each class lists its fields.
     ASSENT_FIELDS(notes, samples, alarms, limit_kib, limit_bytes)
 
     void migrate(const Previous& old) { limit_bytes = old.limit_kib * 1024; }
