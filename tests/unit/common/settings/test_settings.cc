@@ -415,7 +415,7 @@ TEST(SealedFile, DetectsEveryFlippedBitAndEveryTruncation) {
     pb::ClusterSettings read;
     ASSERT_TRUE(settings::unseal_message(sealed, read));
     EXPECT_EQ(read.SerializeAsString(), make_document().SerializeAsString());
-    const TemporaryDirectory directory;
+    const test::TemporaryDirectory directory;
     const std::string path = directory.path() + "/settings.copy";
     for (size_t bit = 0; bit < 8 * sealed.size(); ++bit) {
         std::string damaged = sealed;
