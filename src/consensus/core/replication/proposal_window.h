@@ -14,7 +14,8 @@ namespace assent::core {
 class ProposalWindow {
   public:
     static constexpr uint64_t kMinBytes = 128 << 10;
-    static constexpr uint64_t kInitialBytes = 1 << 20;
+    // The window has this size until the first heartbeat has made its round trip.
+    static constexpr uint64_t kInitialBytes = 512 << 10;
 
     // Returns the current size of the window.
     uint64_t bytes() const { return bytes_; }
