@@ -366,7 +366,7 @@ class AssentMachine(Assent):
     group = "map"
     assent_conf = "groups: kv map\nmap {\napplication: attached\n}"
     skips = ("failover",)
-    write_guarantee = "a majority has synced it and its applications have accepted it"
+    write_guarantee = "a majority has synced it and its applications have applied it"
     tuning = "in-memory map on the state machine API; corosync at normal priority"
     # The option of the replicas, or 0 for its default.
     checkpoint_bytes = 0

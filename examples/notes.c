@@ -103,7 +103,7 @@ static void print_reply(assent_handle_t handle, const assent_reply_t* reply, voi
 static void submit(assent_handle_t handle, const char* line, size_t length) {
     cs_error_t error =
         memchr(line, '=', length)
-            ? assent_write_acked(handle, line, length, NULL, 0, print_reply, NULL)
+            ? assent_write(handle, line, length, 0, print_reply, NULL)
             : assent_read(handle, ASSENT_READ_LINEARIZABLE, 0, line, length, 0, print_reply, NULL);
     if (error != CS_OK) printf("not done: %s\n", assent_error_detail());
 }

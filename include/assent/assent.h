@@ -116,7 +116,7 @@ typedef struct {
     const char* reason;
     /** The cause of the error, on which a program can branch, or ASSENT_CAUSE_NONE. */
     assent_cause_t cause;
-    /** For assent_write_acked(), the applications that the wait concerned, sorted by node. */
+    /** For assent_write_acked() and the code 113, the applications concerned, sorted by node. */
     const assent_receipt_t* receipts;
     size_t receipt_count;
 } assent_reply_t;
@@ -356,7 +356,12 @@ typedef struct {
      * durable index with assent_applied(), now or later.
      */
     void (*checkpoint_requested)(assent_handle_t handle, uint64_t index, void* context);
-    /** The version of the application, which the daemon announces. See assent_entry_t. */
+    /**
+     * The version of the application, which the daemon announces; see assent_entry_t. Results and
+     * digests are compared only among equal versions. The daemon refuses a version below that of
+     * any stamped write or the group's setting 'min_version', and gives the application no snapshot
+     * that a higher version has saved.
+     */
     uint32_t version;
     /**
      * Reports whether the application may serve its state to clients that do not go through the
@@ -695,6 +700,12 @@ const char* assent_version(void);
  * timeout of 0 selects the handle's default. `done` may be NULL if you do not need the outcome.
  * assent_write_wait() describes the fields of the reply.
  *
+ * A write succeeds when a majority of the nodes has synced it, and their applications have applied
+ * it and returned the same result. With arbiters, the nodes that are in sync take the place of the
+ * majority, except for one whose application is more than half a master timeout late. If the
+ * calling process is the attached application, the reply also follows its own assent_applied(). The
+ * built-in store, assent-etcd and groups of subscribers reply once the write is confirmed.
+ *
  * The library resends the write after a restart of the daemon or a change of master. It always uses
  * the same ID, so the write takes effect at most once. To retry a write after your own program
  * restarts, use assent_write_as().
@@ -715,9 +726,11 @@ const char* assent_version(void);
  * `reply->outcome` is one of the following. The codes are the values of `reply->exit_code`, which
  * are those of assentctl(8).
  *
- * - `ASSENT_CONFIRMED`: the write has taken effect permanently, on all nodes. `reply->error` is
- *   `CS_OK`, or `CS_ERR_NOT_EXIST` if the application's result is not known. In that case, read the
- *   state if you need the result.
+ * - `ASSENT_CONFIRMED`: the write takes effect permanently, on all nodes, so do not repeat it.
+ *   `reply->error` is `CS_OK` if it has succeeded. It is `CS_ERR_TIMEOUT` (code 113) if too few
+ *   applications have applied it in time, or if no majority agrees on the result, which has the
+ *   cause `ASSENT_CAUSE_RESULTS_DIFFER`. `reply->receipts` then shows the missing nodes. It is
+ *   `CS_ERR_NOT_EXIST` if the result is not known. In that case, read the state if you need it.
  * - `ASSENT_CANCELLED`: the write will never take effect, because it was not accepted by a majority
  *   of the applications. The error is `CS_ERR_FAILED_OPERATION` (code 109), and `reply->reason`
  *   contains the reason that the applications gave.
@@ -828,9 +841,9 @@ typedef struct {
 /**
  * @brief Submit a write, and wait for the applications that process it.
  *
- * Works like assent_write(), but after the confirmation the reply also waits until applications
- * have processed the write. The wait delays no other request. `acks` selects the nodes, and NULL
- * means `ASSENT_ACKS_MAJORITY`:
+ * Works like assent_write(), but the reply also waits until the selected applications have
+ * processed the write, and has their receipts. The wait delays no other request. `acks` selects the
+ * nodes, and NULL means `ASSENT_ACKS_MAJORITY`:
  *
  * - `ASSENT_ACKS_MAJORITY`: a majority of the voters, or all nodes that the arbiters have recorded
  *   as being in sync.
@@ -2151,9 +2164,11 @@ cs_error_t assent_reject(assent_handle_t handle, uint64_t token, const char* rea
  * `durable` without applying another write, call the function again with the same `index`.
  *
  * `result` is the result of the write at `index`. It is returned to the client and must be the same
- * on every node. One call may cover several writes; the earlier ones then have empty results. If
- * you cannot provide a result, pass NULL as `result` and `ASSENT_NO_RESULT` as `length`. The client
- * then learns that its write is confirmed but that the result is not known.
+ * on every node, because a store whose result differs from the majority's counts as diverged. One
+ * call may cover several writes. The earlier ones then have empty results that are not compared,
+ * and so does the last one if `result` is NULL. If you cannot provide a result, pass NULL as
+ * `result` and `ASSENT_NO_RESULT` as `length`. The client then learns that its write is confirmed
+ * but that the result is not known.
  *
  * Never report a write as durable while it exists only in memory, because the ledger might then
  * drop the last copy. In Python, the `durable` method of your `Application` supplies the value. The

@@ -59,6 +59,7 @@
     X(ASSENT_CAUSE_NOT_CONFIRMED, 227, "not_confirmed") \
     X(ASSENT_CAUSE_MEMBERSHIP_ENDED, 228, "membership_ended") \
     X(ASSENT_CAUSE_NAME_IN_USE, 229, "name_in_use") \
+    X(ASSENT_CAUSE_RESULTS_DIFFER, 230, "results_differ") \
     /* The causes that concern the state of the group. */ \
     X(ASSENT_CAUSE_NO_VIEW, 1001, "no_view") \
     X(ASSENT_CAUSE_NOT_QUORATE, 1002, "not_quorate") \

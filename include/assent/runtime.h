@@ -33,10 +33,29 @@ extern "C" {
  */
 #define ASSENT_PREFER_SNAPSHOTS 128
 /**
- * The application's digests are comparable with those of its other versions that set this flag.
- * Newer versions never outvote an older one.
+ * The application is the runtime of a state machine. It enforces its versions itself, and reports
+ * its results with assent_applied_checksum(). Its digests are comparable with those of its other
+ * versions, but newer versions never outvote an older one.
  */
-#define ASSENT_COMMON_DIGESTS 256
+#define ASSENT_STATE_MACHINE 256
+/**
+ * The application is deterministic, and enforces its versions itself. Its results are not compared,
+ * so a write succeeds as soon as it is confirmed and one application has returned its result.
+ */
+#define ASSENT_REPLY_AT_CONFIRMATION 1024
+
+/**
+ * @brief Report an applied write, with the value that the nodes compare.
+ *
+ * This function is like assent_applied(), but the nodes compare `checksum` instead of the result.
+ * It can be called from any thread.
+ *
+ * @return The return values are those of assent_applied(), and include the following:
+ * @retval CS_OK Success.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_applied_checksum(assent_handle_t handle, uint64_t index, uint64_t durable,
+                                   const void* result, size_t length, uint64_t checksum);
 
 /* ---- Members and subscribers, on which libassent-cpg and the state machines are built ---- */
 

@@ -236,7 +236,6 @@ class Group : public test::FakeEnvironment, public DriverCallbacks {
     void on_digest(Index index, uint64_t) override {
         ASSENT_ASSERT(session_.digests.erase(index.value));
     }
-    void on_results_digest(Index, uint64_t) override {}
     void on_store_replaced() override {
         if (!attaching_) session_.loaded();
     }

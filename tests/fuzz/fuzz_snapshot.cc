@@ -61,9 +61,8 @@ void check_accepted_file(const SnapshotReader& reader, const SnapshotHeader& hea
                          const std::string& bytes) {
     ASSENT_ASSERT(header.group.size() <= kMaxGroupNameBytes);
     const std::string head = bytes.substr(0, bytes.size() - header.bytes);
-    if (bytes[8] == kSnapshotVersion)
-        ASSENT_ASSERT(head == encode_snapshot_header(header) &&
-                      head.size() == encoded_header_size(header));
+    ASSENT_ASSERT(head == encode_snapshot_header(header) &&
+                  head.size() == encoded_header_size(header));
     const auto state = reader.read(0, bytes.size());
     ASSENT_ASSERT(state && *state == bytes.substr(head.size()) &&
                   crc32c(*state) == header.checksum);

@@ -21,6 +21,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
 	tests/fuzz/fuzz_restore \
+	tests/fuzz/fuzz_results \
 	tests/fuzz/fuzz_setup \
 	tests/fuzz/fuzz_snapshot
 if WITH_MACHINE
@@ -168,6 +169,10 @@ tests_fuzz_fuzz_records_SOURCES = tests/fuzz/fuzz_records.cc
 tests_fuzz_fuzz_records_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_records_LDADD = tests/support/libmemory_env.a \
 	src/consensus/ledger/libassent_ledger.a $(fuzz_libs)
+
+tests_fuzz_fuzz_results_SOURCES = tests/fuzz/fuzz_results.cc
+tests_fuzz_fuzz_results_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_results_LDADD = $(tests_fuzz_fuzz_requests_LDADD)
 
 tests_fuzz_fuzz_members_SOURCES = tests/fuzz/fuzz_members.cc
 tests_fuzz_fuzz_members_LDFLAGS = $(fuzz_ldflags)

@@ -97,6 +97,7 @@ std::vector<Message> messages() {
             Ack{Epoch(3), Index(9), Index(8), {{Index(9), "no room"}}},
             Heartbeat{Epoch(3), 7, last, {Index(8), Index(9)}, Index(9), Index(8)},
             ReadRound{Epoch(3), 8},
+            Announce{Epoch(3), {Index(7), Index(9)}},
             HeartbeatResponse{Epoch(3), 7},
             Fetch{Epoch(3), {{Epoch(3), Index(5)}, {Epoch(1), Index(1)}}, last, last, 6},
             Entries{Epoch(3), 6, last, {entry(10, EntryKind::epoch)}, last, {}},
@@ -258,6 +259,16 @@ void member_seeds(Seeds& seeds) {
     add(0, wait);
     add(1, update);
     seeds["fuzz_members"] = {input + std::string(12, '\6') + '\3' + input};
+
+    pb::ResultReport& results = *forwarded.mutable_result_report();
+    results.mutable_upto()->set_index(2);
+    results.mutable_upto()->set_epoch(1);
+    results.add_steps(1);
+    results.add_checksums(7);
+    input = "\1\5";
+    add(0, forwarded);
+    add(4, forwarded);
+    seeds["fuzz_results"] = {input + "\3\3\3"};
 }
 
 // A shortened version of the status that assentd produces.

@@ -54,6 +54,7 @@ inline auto fields(const Ack& m) {
 inline auto fields(const Heartbeat& m) {
     return std::tie(m.epoch, m.id, m.last, m.announced, m.durable, m.accepted, m.epoch_entry);
 }
+inline auto fields(const Announce& m) { return std::tie(m.epoch, m.announced); }
 inline auto fields(const ReadRound& m) { return std::tie(m.epoch, m.id); }
 inline auto fields(const HeartbeatResponse& m) {
     return std::tie(m.epoch, m.id, m.cpu_wait_us, m.declines_proposals, m.recent_sync_us);

@@ -198,6 +198,33 @@ class TestClient(unittest.TestCase):
                 await client.status(timeout_ms=50)
 
     @async_test
+    async def test_failed_write_raises(self) -> None:
+        async with Daemon() as daemon, Client("jobs", daemon.path) as client:
+            peer = None
+            for code, cause, index, expected, outcome in (
+                (109, 207, 0, assent.Refused, Outcome.CANCELLED),
+                (109, 0, 0, assent.NotDone, Outcome.CANCELLED),
+                (113, 0, 42, assent.NoResult, Outcome.CONFIRMED),
+                (113, 230, 42, assent.NoResult, Outcome.CONFIRMED),
+                (65, 0, 0, LibraryError, Outcome.NOT_DONE),
+            ):
+                write = asyncio.ensure_future(client.write(b"data"))
+                if not peer:
+                    peer = await daemon.accept()
+                    await peer.handshake()
+                request = await peer.request(7)
+                peer.send(_2=message(_1=request[1][0], _2=code, _3=b"why", _4=index, _14=cause))
+                with self.assertRaisesRegex(assent.Error, "why") as failure:
+                    await write
+                self.assertIs(type(failure.exception), expected)
+                reply = failure.exception.reply
+                assert reply is not None
+                self.assertEqual((failure.exception.exit_code, reply.outcome), (code, outcome))
+                self.assertEqual((reply.index, reply.id.random), (index, 11))
+            with self.assertRaises(assent.OutcomeUnknown):
+                await client.write(b"unanswered", timeout_ms=50)
+
+    @async_test
     async def test_close_ends_pending_requests(self) -> None:
         async with Daemon() as daemon:
             async with Client("jobs", daemon.path) as client:
@@ -392,7 +419,8 @@ class TestApplication(unittest.TestCase):
                     app.attach(stored, ClusterId(9, 9))
                 peer = await daemon.application()
                 peer.confirm(4, b"good")
-                self.assertEqual(parse((await peer.receive_application())[3][0]), expected)
+                applied = parse((await peer.receive_application())[3][0])
+                self.assertEqual(applied, expected | {5: [message(_1=4)]})
                 self.assertIn("does not override durable()", str(caught[-1].message))
                 app.synced(4, 3)
                 await peer.receive_application()
@@ -583,7 +611,7 @@ class TestMisuse(unittest.TestCase):
     @async_test
     async def test_failed_reply_and_status_are_false(self) -> None:
         async with Client("jobs", "/no/daemon/is/here", timeout_ms=20) as client:
-            self.assertFalse(await client.write(b"x"))
+            self.assertFalse(await client.read(b"x"))
         self.assertFalse(assent.Status(False, 114, "no master", {}))
 
     @async_test

@@ -1214,7 +1214,7 @@ class UpgradeTest(unittest.TestCase):
             # This is a MachineState with the fields `format` and `version`.
             tables = bytes([0x08, number, 0x10, 1])
             saved = bytes(8) + len(tables).to_bytes(8, "little") + tables + b"\x80"
-            with self.assertRaisesRegex(am.Fatal, f"format {number}, but.*only format 6") as raised:
+            with self.assertRaisesRegex(am.Fatal, f"format {number},.*format is 6") as raised:
                 TestCluster(Fleet2)._replicas[0].load(saved, 0)
             self.assertEqual(raised.exception.exit_code, 78)
 

@@ -3,6 +3,8 @@
 
 #include <utility>
 
+#include "common/codec/kv_requests.h"
+
 namespace assent::sim {
 
 pb::Attach AttachedApp::attach() const {
@@ -28,6 +30,7 @@ void AttachedApp::on_detached() {
     ++incarnation_;
     working_ = false;
     inbox_.clear();
+    held_.clear();
     deferred_.clear();
     prepares_.clear();
     snapshots_.abort_transfers();
@@ -36,6 +39,12 @@ void AttachedApp::on_detached() {
 void AttachedApp::crash() {
     on_detached();
     app_.crash();
+}
+
+void AttachedApp::set_storage_stuck(bool is_stuck) {
+    is_stuck_ = is_stuck;
+    inbox_.prepend_range(std::exchange(held_, {}));
+    schedule_work();
 }
 
 void AttachedApp::receive(const std::string& message) {
@@ -55,8 +64,11 @@ void AttachedApp::schedule_work() {
              n > 0 && incarnation == incarnation_; --n) {
             pb::ToApplication message;
             message.ParseFromString(inbox_.front());
+            const bool must_wait = is_stuck_ && !message.has_prepare() && !message.has_withdraw() &&
+                                   !message.has_ping();
+            if (must_wait) held_.push_back(inbox_.front());
             inbox_.pop_front();
-            if (hooks_.begin_message(message)) handle(message);
+            if (!must_wait && hooks_.begin_message(message)) handle(message);
         }
         if (incarnation == incarnation_) schedule_work();
     });
@@ -80,6 +92,7 @@ void AttachedApp::handle(const pb::ToApplication& message) {
             return;
         case pb::ToApplication::kPing: response.mutable_pong()->set_id(message.ping().id()); break;
         case pb::ToApplication::kDigest:
+            if (differs_) return;
             response.mutable_digest()->set_index(message.digest().index());
             response.mutable_digest()->set_value(app_.digest());
             break;
@@ -150,6 +163,8 @@ void AttachedApp::handle(const pb::ToApplication::Confirm& confirm) {
     pb::FromApplication response;
     response.mutable_applied()->set_index(confirm.index());
     response.mutable_applied()->set_durable(app_.durable_applied().value);
+    if (kv::decode_write(write->data)->key == kDifferingKey)
+        results = {{write->index, differs_ ? kWrongResult : ""}};
     if (!results.empty()) test::add_result(response).set_data(results.back().result);
     hooks_.send(std::move(response));
 }
@@ -158,6 +173,8 @@ void AttachedApp::handle(const pb::ToApplication::Query& query) {
     pb::FromApplication response;
     response.mutable_answer()->set_id(query.id());
     response.mutable_answer()->set_data(*app_.query(query.data(), app_.applied()));
+    if (differs_ && query.data() == kv::encode_get(kDifferingKey))
+        response.mutable_answer()->set_data(kWrongResult);
     hooks_.send(std::move(response));
 }
 

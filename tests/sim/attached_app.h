@@ -47,6 +47,12 @@ class AttachedApp {
 
     // Makes the application reject all writes, or stop doing so.
     void set_rejecting(bool on) { rejecting_ = on; }
+    // While the storage is stuck, the application responds only to Prepare and Ping.
+    void set_storage_stuck(bool is_stuck);
+    // While the store differs, the application returns kWrongResult for the writes and queries of
+    // kDifferingKey, and has no digests.
+    void set_store_differing(bool differs) { differs_ = differs; }
+    static constexpr const char *kDifferingKey = "differing", *kWrongResult = "wrong";
     // Simulates a crash, which discards all pending requests and all state that is not durable.
     void crash();
     void forget_cluster() { cluster_ = {}; }
@@ -77,6 +83,9 @@ class AttachedApp {
     uint64_t incarnation_ = 0;
     bool working_ = false;
     bool rejecting_ = false;
+    bool is_stuck_ = false, differs_ = false;
+    // The messages that wait for the stuck storage.
+    std::deque<std::string> held_;
 };
 
 }  // namespace assent::sim

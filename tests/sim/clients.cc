@@ -374,6 +374,7 @@ void Clients::handle_write_reply(size_t client_index, uint64_t number, const pb:
             ++cancelled_;
             expect_no_effect(client, op, "cancelled");
             return finish(client_index, number, lincheck::Outcome::cancelled);
+        case pb::NOT_ACKNOWLEDGED:
         case pb::UNKNOWN:
             // A reply with an index means that the write is confirmed but its result is
             // unavailable.

@@ -58,6 +58,7 @@ class ClusterInvariants {
     std::vector<std::vector<Voter>> voter_sets() const;
     // Returns the newest decided configuration, or null.
     const Config* config() const { return config_ ? config_->config.get() : nullptr; }
+    Index config_index() const { return config_ ? config_->index : Index(); }
     // Returns the index of a client's confirmed write, or 0.
     Index find_confirmed_write(const ClientId& client, uint64_t sequence) const;
 

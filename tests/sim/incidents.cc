@@ -18,7 +18,8 @@ std::string Incidents::run() {
     try {
         for (const auto incident :
              {&Incidents::run_crashing_query, &Incidents::run_full_disks,
-              &Incidents::run_new_history, &Incidents::run_barriers, &Incidents::run_crashing_write,
+              &Incidents::run_new_history, &Incidents::run_barriers, &Incidents::run_stuck_stores,
+              &Incidents::run_differing_store, &Incidents::run_crashing_write,
               &Incidents::run_replays, &Incidents::run_idle_period}) {
             wait_until_settled();
             (this->*incident)();

@@ -38,6 +38,13 @@ class Incidents {
     void run_replays();
     void run_idle_period();
 
+    // ---- result_incidents.cc
+    void run_stuck_stores();
+    void run_differing_store();
+    void check_outvoted_node(Node& node);
+    void wait_until_in_sync();
+    bool is_pair();
+
     // See World::on_application_input.
     bool handle_application_input(Node& node, const pb::ToApplication& message);
     bool handle_confirm(Node& node, const pb::ToApplication::Confirm& confirm);

@@ -34,6 +34,7 @@ planted_texts = \
 	tests/sim/planted/R26.txt \
 	tests/sim/planted/R28.txt \
 	tests/sim/planted/R30.txt \
+	tests/sim/planted/R33.txt \
 	tests/sim/planted/applications.txt \
 	tests/sim/planted/speed.txt \
 	tests/sim/planted/claims.txt \
@@ -122,7 +123,7 @@ sim_runner = \
 	tests/sim/clients.cc tests/sim/clients.h \
 	tests/sim/delivery_checks.cc tests/sim/delivery_checks.h \
 	tests/sim/backup_restores.cc tests/sim/backup_restores.h \
-	tests/sim/incidents.cc tests/sim/incidents.h \
+	tests/sim/incidents.cc tests/sim/incidents.h tests/sim/result_incidents.cc \
 	tests/sim/forced_recovery.cc tests/sim/forced_recovery.h \
 	tests/sim/aimed.cc tests/sim/nemesis.cc tests/sim/nemesis.h \
 	tests/sim/operator.cc tests/sim/operator.h \

@@ -58,6 +58,7 @@ Node::Node(World& world, NodeId id, const Options& options, ClockRates rates)
       app_(world.random(),
            App::Checks{[this](const Entry& entry) { world_.check_applied(id_, entry); },
                        [this](Index index, bool is_state, uint64_t digest) {
+                           highest_applied_ = std::max(highest_applied_, index);
                            world_.compare(id_, index, is_state, digest);
                        },
                        [this](Index last_index) {
@@ -166,7 +167,6 @@ void Node::randomize_settings() {
     };
     options_.heartbeat_us = int64_t(vary(defaults.heartbeat_us));
     options_.master_timeout_us = int64_t(vary(defaults.master_timeout_us));
-    options_.confirm_delay_us = int64_t(vary(defaults.confirm_delay_us));
     transport_.cpg_batch_bytes = vary(world_.setup().transport.cpg_batch_bytes);
     options_.max_undecided_bytes = vary(defaults.max_undecided_bytes);
     options_.max_queue_bytes = vary(defaults.max_queue_bytes);
@@ -249,6 +249,7 @@ void Node::run(std::unique_ptr<Replica> replica, const Transport& transport) {
     options.backlog_limit_bytes = world_.setup().segment_bytes * (world_.setup().seed % 3 ? 32 : 1);
     options.digest_every = world_.setup().digest_every;
     options.divergence = diverged_;
+    options.dispute = dispute_;
     options.invalid_from = invalid_from_;
     options.retirement = retirement_;
     before_ = replica->view();
@@ -409,6 +410,7 @@ void Node::wipe() {
     app_.wipe();
     world_.rollbacks().on_wipe(id_);
     diverged_.clear();
+    dispute_.Clear();
     invalid_from_ = Index();
     retirement_.Clear();
     write_gap_ = {};
@@ -470,7 +472,8 @@ void Node::attach(Group& group) {
     const uint64_t session = world_.new_session();
     pb::Attach attach;
     attach.ParseFromString(process_->attach().SerializeAsString());
-    if (world_.setup().stamps) attach.set_version(uint32_t(session));
+    if (world_.setup().stamps)
+        attach.set_version(world_.common_version.value_or(uint32_t(session)));
     attach.set_progress_page(true);
     attach.set_checkpoints(world_.setup().has_incidents);
     pb::AttachReply reply;
@@ -532,6 +535,14 @@ void Node::record_divergence(const std::string& reason) {
     diverged_ = reason;
     if (!reason.empty())
         world_.fail(FailureKind::safety, "I7: an application was reported as diverged: " + reason);
+}
+
+void Node::record_dispute(const pb::ResultDispute& dispute) {
+    dispute_ = dispute;
+    if (dispute.index() && !world_.differing_node)
+        world_.require(fmt::format("R33: node {} disputes equal results", id_.value));
+    if (dispute.is_outvoted() && world_.differing_node != id_)
+        world_.require(fmt::format("R33: the correct store of node {} is outvoted", id_.value));
 }
 
 // Arbiters.
@@ -751,6 +762,7 @@ void Node::handle_fatal_error(const std::string& reason) {
 void Node::quarantine_data() {
     disk_.wipe();
     diverged_.clear();
+    dispute_.Clear();
     write_gap_ = {};
     options_.quarantined = true;
     if (process_)

@@ -126,6 +126,12 @@ class Node : private ports::Clients,
     bool has_application() const { return !process_ || session_; }
     // Makes an attached application reject all writes, or stop doing so.
     void set_application_rejecting(bool on);
+    // See AttachedApp. The node must have an attached application.
+    void set_storage_stuck(bool is_stuck) { process_->set_storage_stuck(is_stuck); }
+    void set_store_differing(bool differs) { process_->set_store_differing(differs); }
+    const pb::ResultDispute& dispute() const { return dispute_; }
+    // Returns the highest index that the application has ever applied.
+    Index highest_applied() const { return highest_applied_; }
 
     // Returns the boot ID, which changes with each power loss.
     BootIdentity boot() const override { return {uint64_t(id_.value) << 32 | boots_, 0}; }
@@ -205,6 +211,7 @@ class Node : private ports::Clients,
     uint64_t measure_backlog(Index after) const override { return disk_.measure_backlog(after); }
     void read_backlog_point(ports::Reader peer, PointFn done) override;
     void record_divergence(const std::string& reason) override;
+    void record_dispute(const pb::ResultDispute& dispute) override;
     bool record_invalid_from(Index from) override {
         invalid_from_ = from;
         return true;
@@ -324,6 +331,8 @@ class Node : private ports::Clients,
     int64_t session_due_ = 0;
     // The recorded divergence, which the real ledger stores durably.
     std::string diverged_;
+    pb::ResultDispute dispute_;
+    Index highest_applied_;
     ports::WriteGap write_gap_;
     // The first invalid index, which the real ledger stores durably.
     Index invalid_from_;

@@ -85,6 +85,7 @@ void Sessions::reply(uint64_t id, const std::string& bytes) {
     if (session_entry->second.outstanding.erase(reply.id()) == 0)
         fail(fmt::format("node {} sent a duplicate or unsolicited reply",
                          session_entry->second.node.value));
+    if (reply.code() == pb::DONE && reply.sequence()) world_.check_success(Index(reply.index()));
     send_to_client(id, bytes.size(), [reply](Session& session) {
         // Copy the callback, because it may drop the session.
         const auto callback = session.callbacks.reply;

@@ -8,6 +8,7 @@
 #include "common/codec/kv_write.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/membership/voter_sets.h"
+#include "consensus/core/quorum.h"
 #include "consensus/wire/entry_codec.h"
 #include "consensus/wire/message_codec.h"
 #include "daemon/group/status/descriptions.h"
@@ -363,6 +364,19 @@ void World::check_applied(NodeId n, const Entry& entry) {
                                                 : " with a write that is not confirmed"));
     if (takes_effect && entry.data != decided.data)
         fail(FailureKind::safety, description + " with the wrong data");
+}
+
+// The voters that have decided the success are known only if they have not changed since the write.
+void World::check_success(Index index) {
+    const Config* config = cluster_.config();
+    if (setup_.options.auto_accept || !config || cluster_.voter_sets().size() != 1 ||
+        cluster_.config_index() > index)
+        return;
+    const auto has_applied = [&](const Voter& voter) {
+        return node(voter.node).highest_applied() >= index;
+    };
+    if (!can_reach_quorum(*config, has_applied))
+        require(fmt::format("R33: the write at {} has succeeded without a majority", index.value));
 }
 
 void World::check_stamp(NodeId n, Index index, const pb::ToApplication::Write& stamp) {

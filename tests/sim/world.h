@@ -169,6 +169,10 @@ class World {
     // Fails the run and returns true if it has exceeded the step limit.
     bool check_step_limit();
 
+    // The node whose store an incident has made differ, or 0.
+    NodeId differing_node;
+    // The version of every application that attaches. Without it, each session has a higher one.
+    std::optional<uint32_t> common_version;
     // Called for each response from a node's replica.
     std::function<void(Node&, const Response&)> on_response = [](Node&, const Response&) {};
     // Called when a daemon refuses an application because its store is unusable.
@@ -190,6 +194,8 @@ class World {
 
     // Checks the next entry that a node's application applies.
     void check_applied(NodeId n, const Entry& entry);
+    // Checks that a majority of the attached applications has applied a successful write.
+    void check_success(Index index);
     // Checks the stamp with which a node's application receives the confirmed write at `index`.
     void check_stamp(NodeId n, Index index, const pb::ToApplication::Write& stamp);
     // Returns the index and key of each confirmed write up to `last_index`.

@@ -66,6 +66,7 @@ __all__ = [
     "LockInfo",
     "LockLost",
     "LockTaken",
+    "NoResult",
     "NotDone",
     "Op",
     "Outcome",
@@ -180,10 +181,12 @@ class MemberReason(enum.IntEnum):
 
 class Error(Exception):
     """The base of all errors of assent, assent.asyncio and assent.machine. `exit_code` is the exit
-    code that a program should use for the error, as assentctl(8) does.
+    code that a program should use for the error, as assentctl(8) does. `reply` is the Reply of a
+    failed write of a Client, with its `id`, `index` and `receipts`, and otherwise None.
     """
 
     exit_code = 1
+    reply: Reply | None = None
     _cause = ""
 
     @property
@@ -218,6 +221,13 @@ class OutcomeUnknown(CallError):
     exit_code = 112
 
 
+class NoResult(CallError):
+    """The command or write is confirmed, so do not repeat it. However, too few applications have
+    applied it in time or agree on its result, or the result is too large, is no longer known or
+    has the wrong type.
+    """
+
+
 class Refused(CallError):
     """The application refuses a request. Raise it before you change the state.
 
@@ -226,8 +236,8 @@ class Refused(CallError):
     the name of the class that the method raised. Set `http_status` in the class to choose the
     status code of assent-gateway(8), from 400 to 499 except 401, 407, 408 and 421.
 
-    An Application raises it in prepare() or query(). Its client receives only the message, as the
-    reason of the reply.
+    An Application raises it in prepare() or query(). Its client receives only the message: a write
+    raises Refused, and a read has it as the reason of the reply.
     """
 
     exit_code = 108
@@ -990,6 +1000,31 @@ class _WatchQueue:
     watch: c_uint64 = field(default_factory=c_uint64)
 
 
+def _make_error(error: int, reason: str, exit_code: int = 0, cause: str = "") -> Error:
+    """Returns the exception for a request that has had no effect."""
+    if error not in (ErrorCode.TRY_AGAIN, ErrorCode.TIMEOUT, ErrorCode.FAILED_OPERATION):
+        return LibraryError(error, reason, exit_code, cause)
+    failure = NotDone(reason)
+    failure.exit_code, failure._cause = exit_code or 75, cause
+    return failure
+
+
+def _check_write(reply: Reply) -> Reply:
+    if reply.ok:
+        return reply
+    failure: Error
+    if reply.outcome == Outcome.CONFIRMED:
+        failure = NoResult(reply.reason)
+    elif reply.outcome == Outcome.UNKNOWN:
+        failure = OutcomeUnknown(reply.reason)
+    elif reply.cause == "write_rejected":
+        failure = Refused(reply.reason)
+    else:
+        failure = _make_error(reply.error, reply.reason)
+    failure.exit_code, failure._cause, failure.reply = reply.exit_code, reply.cause, reply
+    raise failure
+
+
 class Client(_Handle):
     """Writes to, reads from and watches a group. Use it as an asynchronous context manager: `async
     with Client("jobs") as client: reply = await client.write(b"...")`.
@@ -1078,17 +1113,23 @@ class Client(_Handle):
         return reply
 
     async def write(self, data: bytes, timeout_ms: int = 0, acks: Optional[Acks] = None) -> Reply:
-        """Requests a write and returns its outcome. Concurrent writes of one client take effect in
-        the order in which their coroutines started: see "Sender order" in assent_write(3).
+        """Returns once a majority of the applications has applied the write with the same result.
+        Concurrent writes of one client take effect in the order in which their coroutines started:
+        see "Sender order" in assent_write(3).
 
-        With `acks`, the reply also waits until those applications have processed the write, and
-        lists them in `receipts`. If one is missing, the outcome is CONFIRMED and the code is 113.
-        See assent_write_acked(3).
+        With `acks`, the write also waits until those applications have processed it, and the reply
+        lists them in `receipts`. See assent_write_acked(3).
+
+        Raises Refused if an application has rejected the write, NotDone if it is safe to repeat,
+        OutcomeUnknown if it may still take effect, NoResult if it is confirmed and must not be
+        repeated, and LibraryError if the request is invalid.
         """
         if acks is None:
-            return await self._request(_library().assent_write, data, len(data), timeout_ms)
-        arguments = data, len(data), byref(_acks(acks)), timeout_ms
-        return await self._request(_library().assent_write_acked, *arguments)
+            reply = await self._request(_library().assent_write, data, len(data), timeout_ms)
+        else:
+            arguments = data, len(data), byref(_acks(acks)), timeout_ms
+            reply = await self._request(_library().assent_write_acked, *arguments)
+        return _check_write(reply)
 
     async def identity(self, timeout_ms: int = 0) -> WriteId:
         """Returns a new client ID for write_as(), with sequence 1. Save it durably before use."""
@@ -1102,7 +1143,7 @@ class Client(_Handle):
         """
         write_id = _WriteId(id.creation_index, id.random, id.sequence)
         arguments = byref(write_id), first_unanswered, data, len(data), timeout_ms
-        return await self._request(_library().assent_write_as, *arguments)
+        return _check_write(await self._request(_library().assent_write_as, *arguments))
 
     async def read(
         self,
@@ -1302,7 +1343,9 @@ class Application(_Handle):
         """
 
     def attached(self, state: Attachment, reason: str, cluster: ClusterId) -> None:
-        """Reports a change of the attachment. Save `cluster` in the store."""
+        """Reports a change of the attachment. Save `cluster` in the store. After REFUSED, the
+        handle does not attach again, so report `reason` and exit.
+        """
 
     def validity(self, valid: bool, reason: str) -> None:
         """Reports whether the state may be served to clients that do not go through the daemon. It

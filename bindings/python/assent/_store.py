@@ -25,15 +25,14 @@ from typing import Any, Callable, Generator, Generic, Iterable, Iterator, Litera
 
 from . import (
     CallError,
-    Error,
     ErrorCode,
     LibraryError,
-    NotDone,
     Outcome,
     OutcomeUnknown,
     Reply,
     _bytes,
     _library,
+    _make_error,
     _Model,
     _Reply,
     _reply,
@@ -263,14 +262,6 @@ def _store_library() -> ctypes.CDLL:
     for name, arguments in prototypes.items():
         getattr(library, "assent_" + name).argtypes = arguments
     return library
-
-
-def _make_error(error: int, reason: str, exit_code: int = 0, cause: str = "") -> Error:
-    if error not in (ErrorCode.TRY_AGAIN, ErrorCode.TIMEOUT, ErrorCode.FAILED_OPERATION):
-        return LibraryError(error, reason, exit_code, cause)
-    failure = NotDone(reason)
-    failure.exit_code, failure._cause = exit_code or 75, cause
-    return failure
 
 
 def _error_detail() -> str:

@@ -87,6 +87,9 @@ const CommandTable& get_command_table() {
         {"lease renew", "reset a lease's TTL; exits with 109 if it has ended", make_lease_renew},
         {"lease end", "end a lease, and with it its keys and its lock", make_lease_end},
         {"lease list", "list all leases (requires the admin permission)", make_lease_list}}},
+    {"Attached applications", {
+        {"write", "send standard input to the application as a write", make_write},
+        {"read", "send standard input to the application as a query", make_read}}},
     {"Messages and members", {
         {"send", "send a message, and show who has processed it", make_send},
         {"subscribe", "print messages, joins and departures", make_subscribe},
@@ -122,8 +125,6 @@ const CommandTable& get_command_table() {
         {"debug ledger status", "show its size and why entries are retained", make_ledger_status},
         {"debug ledger verify", "check it for corruption; stop assentd first", make_ledger_verify},
         {"debug ledger dump", "print its entries; stop assentd first", make_ledger_dump},
-        {"debug read", "send standard input to the application as a query", make_debug_read},
-        {"debug write", "send standard input to the application as a write", make_debug_write},
         {"debug outcome", "show the final outcome of an earlier write", make_debug_outcome},
         {"debug sessions", "list this node's clients and their keys", make_debug_sessions}}},
     {"Shell", {

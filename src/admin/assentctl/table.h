@@ -19,7 +19,7 @@ CommandFactory make_config_get, make_config_set, make_config_export, make_config
     make_key_list, make_key_rotate, make_key_revoke, make_key_trust_local, make_group_list,
     make_arbiter_list;
 CommandFactory make_completion;
-CommandFactory make_debug_read, make_debug_write, make_debug_outcome, make_debug_sessions;
+CommandFactory make_read, make_write, make_debug_outcome, make_debug_sessions;
 CommandFactory make_force_quorum;
 CommandFactory make_ledger_status, make_ledger_verify, make_ledger_dump;
 CommandFactory make_machine_log, make_machine_dump, make_machine_diff, make_machine_checkpoint,

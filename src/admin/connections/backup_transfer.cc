@@ -148,9 +148,12 @@ SnapshotHeader save_snapshot(lib::Client& client, TransferDeadline& time_limit,
     const pb::Reply reply = stream_snapshot(client, time_limit, [&writer](const std::string& data) {
         return writer.append(data);
     });
-    const SnapshotHistory history{reply.point().epoch(), reply.point().digest(),
-                                  reply.point().epoch_digest(), reply.point().skip_digest(),
-                                  reply.point().fencing_number()};
+    const SnapshotHistory history{reply.point().epoch(),
+                                  reply.point().digest(),
+                                  reply.point().epoch_digest(),
+                                  reply.point().skip_digest(),
+                                  reply.point().fencing_number(),
+                                  reply.point().application_version()};
     require_success(writer.finish(cluster.high, cluster.low, reply.index(), history));
     return writer.header();
 }
@@ -169,6 +172,7 @@ pb::SnapshotRestoreRequest describe_snapshot(const SnapshotHeader& header) {
     point.set_epoch_digest(header.history.epoch_digest);
     point.set_skip_digest(header.history.skip_digest);
     point.set_fencing_number(header.history.fencing_number);
+    point.set_application_version(header.history.application_version);
     return snapshot;
 }
 

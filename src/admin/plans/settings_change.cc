@@ -468,6 +468,25 @@ Outcome run_settings_change(
     return outcome;
 }
 
+// The daemons would stop these applications at once.
+void require_upgraded_applications(const ClusterFacts& facts, const DaemonConfig& next,
+                                   const Names& changed_keys, Plan& plan) {
+    for (const status::Status& group : facts.groups) {
+        const GroupConfig* config = next.find_group(group.group);
+        if (!config || !std::ranges::contains(changed_keys, group.group + ".min_version")) continue;
+        for (const status::Participant& voter : group.voters) {
+            if (!voter.is_present || voter.health == status::Health::absent ||
+                voter.application_version >= config->min_version)
+                continue;
+            plan.refuse(kNotUpgraded,
+                        fmt::format("the application of group {} on {} has version {}, which is "
+                                    "below {}. Upgrade or stop that application first",
+                                    group.group, facts.describe(voter.node),
+                                    voter.application_version, config->min_version));
+        }
+    }
+}
+
 }  // namespace
 
 void require_settings_level(const ClusterFacts& facts, const std::string& key, uint32_t level,
@@ -541,6 +560,7 @@ SettingsPlan plan_settings_change(const ClusterFacts& facts, Section values,
     }
     const Names keys = settings::list_differing_keys(before, values);
     plan_groups(facts, next, plan);
+    require_upgraded_applications(facts, next, keys, plan);
     plan_arbiters(facts, next, probes.arbiter_problems, plan);
     require_fitting_device(facts, plan.document, plan, probes.loaded_sync_timeout_ms);
     for (const uint32_t node : probes.nodes_using_port)

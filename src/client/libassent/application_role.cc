@@ -133,7 +133,8 @@ void ApplicationRole::on_up() {
     attach.set_progress_page(true);
     attach.set_tracks_queries(model_.flags & ASSENT_TRACK_QUERIES);
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
-    attach.set_has_common_digests(model_.flags & ASSENT_COMMON_DIGESTS);
+    attach.set_is_state_machine(model_.flags & ASSENT_STATE_MACHINE);
+    attach.set_replies_at_confirmation(model_.flags & ASSENT_REPLY_AT_CONFIRMATION);
     attach.set_longest_lease_ms(longest_lease_ms_);
     attach.set_wants_members(on_members_ != nullptr);
     attach.set_has_existing_data((model_.flags & ASSENT_EXISTING_DATA) && !delivered_index_);
@@ -622,13 +623,15 @@ cs_error_t ApplicationRole::reject(uint64_t token, const char* reason) {
 }
 
 cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void* result,
-                                    size_t length) {
+                                    size_t length, std::optional<uint64_t> checksum) {
     if (stage_ == Stage::none) return CS_ERR_BAD_OPERATION;
     const bool no_result = length > kMaxResultBytes;
     if (index > delivered_index_ || index < applied_index_ || durable > index ||
         durable < durable_index_)
         return CS_ERR_INVALID_PARAM;
     progress_.finish_write(index);
+    // An empty result is explicit unless it is NULL, or the call only reports the durable index.
+    const bool has_result = length > 0 || (result && index > applied_index_);
     applied_index_ = index;
     durable_index_ = durable;
     cancelled_indexes_.erase_up_to(std::min(applied_index_, last_received_index_));
@@ -638,11 +641,12 @@ cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void
                                           : *deferred_applied_.emplace_back().mutable_applied();
         message.set_index(index);
         message.set_durable(durable);
-        if (length > 0) {
+        if (has_result) {
             pb::FromApplication::Applied::Result& added = *message.add_results();
             added.set_index(index);
             added.set_is_lost(no_result);
             if (!no_result) added.set_data(result, length);
+            if (checksum) added.set_checksum(*checksum);
         }
     }
     return no_result && length != ASSENT_NO_RESULT ? CS_ERR_TOO_BIG : CS_OK;

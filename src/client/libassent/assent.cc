@@ -87,10 +87,10 @@ const char* spool_directory(const char* configured) {
 
 // Replaces NULL and 0 with the defaults. Returns an error if the model is invalid.
 assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
-    constexpr uint32_t kKnownFlags = ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES |
-                                     ASSENT_USE_DISK_RESERVE | ASSENT_IDENTIFY_CALLER |
-                                     ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
-                                     ASSENT_COMMON_DIGESTS | ASSENT_EXISTING_DATA;
+    constexpr uint32_t kKnownFlags =
+        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES | ASSENT_USE_DISK_RESERVE |
+        ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
+        ASSENT_STATE_MACHINE | ASSENT_EXISTING_DATA | ASSENT_REPLY_AT_CONFIRMATION;
     if (model.flags & ~kKnownFlags)
         return assent::Error{
             "'flags' contains a flag that this version of libassent does not support"};
@@ -456,14 +456,26 @@ cs_error_t assent_reject(assent_handle_t handle, uint64_t token, const char* rea
                             [&](ApplicationRole& role) { return role.reject(token, reason); });
 }
 
-cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durable,
-                          const void* result, size_t length) {
+static cs_error_t report_applied(assent_handle_t handle, uint64_t index, uint64_t durable,
+                                 const void* result, size_t length,
+                                 std::optional<uint64_t> checksum) {
     return with_handle(handle, [&](Handle& self) {
         if (length != ASSENT_NO_RESULT && !is_valid_buffer(result, length))
             return invalid_argument("'result' is NULL, but 'length' is not 0");
-        return self.with_application(
-            [&](ApplicationRole& role) { return role.applied(index, durable, result, length); });
+        return self.with_application([&](ApplicationRole& role) {
+            return role.applied(index, durable, result, length, checksum);
+        });
     });
+}
+
+cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durable,
+                          const void* result, size_t length) {
+    return report_applied(handle, index, durable, result, length, std::nullopt);
+}
+
+cs_error_t assent_applied_checksum(assent_handle_t handle, uint64_t index, uint64_t durable,
+                                   const void* result, size_t length, uint64_t checksum) {
+    return report_applied(handle, index, durable, result, length, checksum);
 }
 
 cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* error,

@@ -68,10 +68,19 @@ bool is_repeatable(const pb::Request& request) {
     return !request.has_move_master() && !request.has_new_history();
 }
 
+// Returns whether the reply to a write states that the write is confirmed.
+bool is_confirmation(const pb::Reply& reply) {
+    return reply.code() == pb::DONE || reply.code() == pb::NOT_ACKNOWLEDGED ||
+           (reply.code() == pb::UNKNOWN && reply.index() != 0);
+}
+
 // Adds the reply to an AckRequest to the reply to its confirmed write.
 void add_receipts(pb::Reply& written, pb::Reply&& acks) {
-    written.mutable_receipts()->Swap(acks.mutable_receipts());
-    if (acks.code() == pb::DONE) return;
+    const bool has_failed = written.code() == pb::NOT_ACKNOWLEDGED;
+    if (!has_failed || acks.code() == pb::NOT_ACKNOWLEDGED)
+        written.mutable_receipts()->Swap(acks.mutable_receipts());
+    if (acks.code() == pb::DONE || written.cause() == ASSENT_CAUSE_RESULTS_DIFFER) return;
+    if (has_failed && acks.code() != pb::NOT_ACKNOWLEDGED) return;
     written.set_code(pb::NOT_ACKNOWLEDGED);
     written.clear_cause();
     written.clear_no_result();
@@ -173,11 +182,11 @@ ClientRequests::CompletionFn ClientRequests::await_acks(pb::Request& write, Time
     pb::Request wait;
     wait.set_group(write.group());
     *wait.mutable_acks() = write.awaited_acks();
-    if (wait.acks().nodes().empty()) write.clear_awaited_acks();
     return [this, wait, deadline, done = std::move(done)](pb::Reply&& written) mutable {
         if (!done) return;
-        if (written.code() != pb::DONE && (written.code() != pb::UNKNOWN || !written.index()))
-            return done(std::move(written));
+        const bool has_receipts =
+            wait.acks().scope() == pb::AckRequest::MAJORITY && !written.receipts().empty();
+        if (!is_confirmation(written) || has_receipts) return done(std::move(written));
         wait.mutable_acks()->set_index(written.index());
         wait.mutable_acks()->set_epoch(written.epoch());
         // Even after a late confirmation, the daemon needs a moment to name the missing nodes.
@@ -390,6 +399,7 @@ void ClientRequests::handle_cluster_change(const std::string& reason) {
         Pending& pending = current->second;
         if (!pending.client_id && !pending.request.has_acks()) continue;
         if (pending.may_have_taken_effect || pending.request.has_acks()) {
+            pending.confirmation.reset();
             pb::Reply reply;
             reply.set_code(pb::UNKNOWN);
             if (pending.repeat == AllowRetry::beyond_deadline)
@@ -475,7 +485,7 @@ void ClientRequests::on_reply(pb::Reply&& reply, Time now) {
         unavailable_since_ = next_failover_at_ = Time();
     }
     const bool is_final =
-        reply.code() == pb::DONE || reply.code() == pb::CANCELLED || reply.code() == pb::UNKNOWN;
+        is_confirmation(reply) || reply.code() == pb::CANCELLED || reply.code() == pb::UNKNOWN;
     const bool had_no_effect = !pending.may_have_taken_effect &&
                                (is_transient(reply.code()) || is_permanent_refusal(reply.code()));
     if (pending.request.has_write() && !is_final && !had_no_effect) {
@@ -492,6 +502,8 @@ void ClientRequests::on_wait_notice(pb::Reply&& notice) {
     const auto it = table_.find(notice.id());
     if (it == table_.end() || !it->second.is_in_flight) return;
     if (!is_valid_wait_notice(notice, it->second.request)) return;
+    if (notice.code() == pb::NOT_ACKNOWLEDGED && it->second.request.has_write())
+        it->second.confirmation = std::make_unique<pb::Reply>(notice);
     it->second.wait_notice = std::make_unique<pb::Reply>(std::move(notice));
 }
 
@@ -633,6 +645,8 @@ void ClientRequests::expire(Table::iterator it) {
 
 void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
     Pending& pending = it->second;
+    if (pending.confirmation && reply.code() == pb::UNKNOWN && reply.index() == 0)
+        reply = *pending.confirmation;
     if (pending.client_id) {
         *reply.mutable_client() = pending.request.client();
         reply.set_sequence(pending.request.sequence());
@@ -640,8 +654,7 @@ void ClientRequests::finish(Table::iterator it, pb::Reply&& reply) {
         const uint64_t sequence = pending.request.sequence();
         if (reply.code() != pb::UNKNOWN || reply.index() != 0) {
             client_id.mark_answered(sequence);
-            const bool confirmed = reply.code() == pb::DONE || reply.code() == pb::UNKNOWN;
-            if (confirmed)
+            if (is_confirmation(reply))
                 client_id.last_confirmed_sequence =
                     std::max(client_id.last_confirmed_sequence, sequence);
         } else {

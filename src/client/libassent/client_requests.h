@@ -171,6 +171,8 @@ class ClientRequests {
         std::string reason;
         // The daemon's latest wait notice for the current attempt, or null.
         std::unique_ptr<pb::Reply> wait_notice;
+        // A notice of any attempt that has shown the write to be confirmed, or null.
+        std::unique_ptr<pb::Reply> confirmation;
         // The time before the deadline that is reserved for the daemon's refusal to arrive.
         std::chrono::milliseconds refusal_margin{0};
     };

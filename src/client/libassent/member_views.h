@@ -53,8 +53,9 @@ inline std::vector<assent_receipt_t> view_receipts(const pb::Reply& reply) {
         view.name = receipt.name().c_str();
         view.has_acknowledged = !receipt.is_missing();
         view.has_result = !receipt.is_missing() && !receipt.no_result();
-        view.result = receipt.result().empty() ? nullptr : receipt.result().data();
-        view.result_length = receipt.result().size();
+        const std::string& result = receipt.has_same_result() ? reply.result() : receipt.result();
+        view.result = result.empty() ? nullptr : result.data();
+        view.result_length = result.size();
     }
     return views;
 }

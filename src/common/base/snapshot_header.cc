@@ -35,8 +35,10 @@ size_t encoded_header_size(const SnapshotHeader& header) {
 
 std::string encode_snapshot_header(const SnapshotHeader& header) {
     std::string bytes(kSnapshotMagic);
-    append_little_endian(bytes, kSnapshotVersion, 4);
-    append_little_endian(bytes, encoded_header_size(header), 4);
+    // Both formats have one size, because the version is known only after the data was written.
+    const uint32_t version = header.history.application_version;
+    append_little_endian(bytes, version ? kSnapshotVersion : kUnversionedSnapshotVersion, 4);
+    append_little_endian(bytes, version ? version : encoded_header_size(header), 4);
     append_little_endian(bytes, header.cluster_high, 8);
     append_little_endian(bytes, header.cluster_low, 8);
     append_little_endian(bytes, header.index, 8);
@@ -62,12 +64,14 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& he
         bytes.substr(0, kSnapshotMagic.size()) != kSnapshotMagic)
         return Error{"not an assent snapshot file"};
     const auto version = uint32_t(read_little_endian(bytes, 8, 4));
-    if (version != kSnapshotVersion)
+    const bool is_versioned = version == kSnapshotVersion;
+    if (!is_versioned && version != kUnversionedSnapshotVersion)
         return Error{describe_unknown_format("the snapshot", version, kSnapshotVersion)};
     const uint64_t name_size = read_little_endian(bytes, 52, 4);
     const uint64_t checksummed_size = kFixedHeaderBytes + name_size + kHistoryBytes;
+    const auto version_or_size = uint32_t(read_little_endian(bytes, 12, 4));
     if (name_size > kMaxGroupNameBytes ||
-        read_little_endian(bytes, 12, 4) != checksummed_size + 4 ||
+        (is_versioned ? version_or_size == 0 : version_or_size != checksummed_size + 4) ||
         bytes.size() < checksummed_size + 4)
         return Error{"the snapshot header is corrupt"};
     if (crc32c(bytes.substr(0, checksummed_size)) != read_little_endian(bytes, checksummed_size, 4))
@@ -85,7 +89,8 @@ Result<SnapshotHeader> decode_snapshot_header(std::string_view bytes, size_t& he
                       read_little_endian(bytes, offset + 8, 8),
                       read_little_endian(bytes, offset + 16, 8),
                       read_little_endian(bytes, offset + 24, 8),
-                      read_little_endian(bytes, offset + 32, 8)};
+                      read_little_endian(bytes, offset + 32, 8),
+                      is_versioned ? version_or_size : 0};
     return header;
 }
 

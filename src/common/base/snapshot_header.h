@@ -17,10 +17,13 @@ struct SnapshotHistory {
     uint64_t epoch_digest = 0;
     uint64_t skip_digest = 0;
     uint64_t fencing_number = 0;
+    // The lowest version of the application that may load the snapshot.
+    uint32_t application_version = 0;
     bool operator==(const SnapshotHistory&) const = default;
 };
 
-constexpr uint32_t kSnapshotVersion = 3;
+// The format of a snapshot with an application version, and that of any other snapshot.
+constexpr uint32_t kSnapshotVersion = 4, kUnversionedSnapshotVersion = 3;
 
 struct SnapshotHeader {
     uint64_t cluster_high = 0;

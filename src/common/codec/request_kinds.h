@@ -19,6 +19,7 @@ inline bool can_change_group(const pb::Request& request) {
 // Returns whether `notice` leaves the outcome of `request` open. This is required because a wait
 // notice becomes the reply if the real reply is late.
 inline bool is_valid_wait_notice(const pb::Reply& notice, const pb::Request& request) {
+    if (notice.code() == pb::NOT_ACKNOWLEDGED && request.has_write()) return notice.index() != 0;
     if (can_change_group(request)) return notice.code() == pb::UNKNOWN;
     return notice.code() != pb::DONE && notice.code() != pb::CANCELLED;
 }

@@ -25,7 +25,8 @@ GroupConfig read_group(const Section& section, const std::string& name) {
             values.list("read"),
             values.list("write"),
             values.list("admin"),
-            uint32_t(values.number("digest_every"))};
+            uint32_t(values.number("digest_every")),
+            uint32_t(values.number("min_version"))};
 }
 
 void read_timers(const settings::Values& values, DaemonConfig& config, Problems& problems) {

@@ -35,6 +35,8 @@ struct GroupConfig {
     std::vector<std::string> status{}, read{}, write{}, admin{};
     // The number of entries between comparisons of the replicas' digests, or 0 for no comparisons.
     uint32_t digest_interval = 0;
+    // The lowest version of an attached application that may attach.
+    uint32_t min_version = 0;
     bool operator==(const GroupConfig&) const = default;
 };
 

@@ -12,7 +12,7 @@ namespace assent::settings {
 
 // A release that adds a key or a value raises the level that its nodes report. A command writes
 // such a setting only if all nodes have its level; see Setting::level.
-inline constexpr uint32_t kSupportedLevel = 0;
+inline constexpr uint32_t kSupportedLevel = 1;
 
 // The format of the files that seal_message() writes.
 inline constexpr uint32_t kSealFormat = 2;

@@ -52,6 +52,7 @@ constexpr Setting kSettings[] = {
     {"*.user", text, kCluster, kRestart},
     {"*.priority", number, kNode, kRestart, "0", 0, 1000},
     {"*.digest_every", number, kCluster, kRestart, "4096", 0, 1'000'000'000},  // tuning
+    {"*.min_version", number, kCluster, kReload, "0", 0, UINT32_MAX, "", 1},
     {"*.status", principals, kCluster, kReload},
     {"*.read", principals, kCluster, kReload},
     {"*.write", principals, kCluster, kReload},

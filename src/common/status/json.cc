@@ -131,6 +131,7 @@ void visit(auto& field, Application& value) {
     field("checkpoint_overdue", value.is_checkpoint_overdue, kOmitIfEmpty);
     field("awaits_import", value.awaits_import, kOmitIfEmpty);
     field("lacks_snapshots", value.lacks_snapshots, kOmitIfEmpty);
+    field("min_version", value.min_version, kOmitIfEmpty);
     field("active_version", value.active_version, kOmitIfEmpty);
     field("upgrade_held", value.is_upgrade_held, kOmitIfEmpty);
     field("pending_version", value.pending_version, kOmitIfEmpty);

@@ -129,6 +129,8 @@ struct Application {
     bool awaits_import = false;
     // The attached application can neither save nor load a snapshot.
     bool lacks_snapshots = false;
+    // The lowest version of an attached application that may attach.
+    uint32_t min_version = 0;
     // These two fields are set only if the application reports a version.
     std::optional<uint32_t> active_version;
     std::optional<bool> is_upgrade_held;

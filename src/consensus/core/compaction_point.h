@@ -35,6 +35,8 @@ struct CompactionPoint {
     uint64_t fencing_number = 0;
     // The last MEMBERS entry up to `position`, or null if there is none.
     EntryPtr members{};
+    // The highest application version in the stamp of a confirmed write up to `position`.
+    uint32_t max_stamped_version = 0;
 };
 
 // Compaction points are immutable and can be shared across threads.

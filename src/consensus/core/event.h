@@ -115,15 +115,6 @@ struct ApplicationVersion {
     uint32_t version = 0;
 };
 
-// A follower has received a read index, and can apply it only once it knows the confirm index.
-struct AnnounceConfirm {};
-
-// Whether clients of this node wait for changes, so that it should learn of each confirmation at
-// once.
-struct WaitingReaders {
-    bool are_present = false;
-};
-
 // How long this process typically has to wait for CPU time when it has work to do.
 struct CpuWait {
     int64_t us = 0;
@@ -277,6 +268,8 @@ struct Bootstrap {
     std::string arbiter_key{};
     // With a snapshot, the data of a MEMBERS entry without members, or nothing (rule R30).
     std::string member_table{};
+    // With a snapshot, the version of its writer, which becomes the minimum version (rule R34).
+    uint32_t application_version = 0;
 };
 
 // Recovers from the permanent loss of a majority by creating a new cluster from this ledger, with
@@ -344,15 +337,16 @@ struct Tick {};
 
 namespace assent {
 
-using Event = std::variant<
-    event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
-    event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse, event::Connections,
-    event::TransportReport, event::ApplicationStateChanged, event::SnapshotProgress,
-    event::DiskSpaceChanged, event::MessageReceived, event::Persisted, event::PrepareResults,
-    event::ApplicationAttached, event::Applied, event::EntriesRead, event::ClientRequests,
-    event::QueryOutcome, event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
-    event::Flush, event::Tick, event::Leave, event::PacketLoss, event::CpuWait,
-    event::ApplicationVersion, event::NewHistory, event::AbandonedWrite, event::Skip,
-    event::WaitingReaders, event::AcceptLoss, event::ProposeMembers, event::AnnounceConfirm>;
+using Event =
+    std::variant<event::Start, event::View, event::CpgLost, event::Quorum, event::NodeList,
+                 event::ArbitersConfigured, event::ArbiterConnection, event::ArbiterResponse,
+                 event::Connections, event::TransportReport, event::ApplicationStateChanged,
+                 event::SnapshotProgress, event::DiskSpaceChanged, event::MessageReceived,
+                 event::Persisted, event::PrepareResults, event::ApplicationAttached,
+                 event::Applied, event::EntriesRead, event::ClientRequests, event::QueryOutcome,
+                 event::AbandonRequest, event::MoveMaster, event::Bootstrap, event::Recover,
+                 event::Flush, event::Tick, event::Leave, event::PacketLoss, event::CpuWait,
+                 event::ApplicationVersion, event::NewHistory, event::AbandonedWrite, event::Skip,
+                 event::AcceptLoss, event::ProposeMembers>;
 
 }  // namespace assent

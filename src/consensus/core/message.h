@@ -111,7 +111,6 @@ struct Status {
     // The superseded incarnations from which the sender has dropped messages since its last STATUS.
     std::vector<Incarnation> dropped_incarnations{};
     uint32_t application_version = 0;  // see LocalApplication::version()
-    bool has_waiting_readers = false;  // see event::WaitingReaders
     // The sender takes part in no quorum yet (rule R23).
     bool is_silent = false;
     // See NodeState::unverified.
@@ -232,6 +231,14 @@ struct ReadRound {
     uint64_t id = 0;
 };
 
+// Announces the decided indexes as soon as they have advanced, if no proposal does so. It needs no
+// response, and never travels over CPG.
+struct Announce {
+    static constexpr const char* kName = "ANNOUNCE";
+    Epoch epoch;
+    DecidedIndexes announced;
+};
+
 // Responds to a Heartbeat or a ReadRound.
 struct HeartbeatResponse {
     static constexpr const char* kName = "HEARTBEAT_ANSWER";
@@ -289,7 +296,7 @@ constexpr size_t kMaxFetchRuns = 32;
 constexpr size_t kMaxRejections = 64;
 
 using Message = std::variant<Status, VoteRequest, Vote, Propose, StepDown, Transfer, Ack, Heartbeat,
-                             HeartbeatResponse, Fetch, Entries, ReadRound>;
+                             HeartbeatResponse, Fetch, Entries, ReadRound, Announce>;
 
 // Returns the protocol name of a message, for example "PROPOSE".
 inline const char* message_name(const Message& message) {

@@ -36,9 +36,6 @@ struct Options {
     int64_t master_timeout_us = 1'000'000;
     // How long a node or an arbiter that has booted waits for the other voters (rule R23).
     int64_t startup_wait_us = 30'000'000;
-    // How long the master waits for a PROPOSE to carry a new confirm index before it sends a
-    // heartbeat instead.
-    int64_t confirm_delay_us = 5'000;
     // The application is built in and accepts every entry, so it is never asked to prepare one.
     bool auto_accept = true;
     // The size of one response to a FETCH on a low-latency link.

@@ -18,6 +18,7 @@ RecoveredLedger::RecoveredLedger(const Options& options, const NodeState& node_s
     configs = compaction_point->configs;
     directives = compaction_point->directives;
     members = compaction_point->members;
+    max_stamped_version = compaction_point->max_stamped_version;
     decided_fencing_number = compaction_point->fencing_number;
     digests = {last.digest};
     last_cancel_ = compaction_point->last_cancel.index;
@@ -56,6 +57,7 @@ void RecoveredLedger::consume_decided_entries() {
     for (const DecidedEntry& decided_entry : reader_.take_decided()) {
         clients.record_decided(decided_entry);
         if (decided_entry.entry->kind == EntryKind::members) members = decided_entry.entry;
+        max_stamped_version = std::max(max_stamped_version, stamped_version(decided_entry));
         if (decided_entry.cancel)
             last_cancel_ = std::max(last_cancel_, decided_entry.cancel->index);
         decided_fencing_number = decided_entry.entry->fencing_number;

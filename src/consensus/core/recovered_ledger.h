@@ -46,6 +46,8 @@ class RecoveredLedger {
     std::vector<EntryPtr> directives;
     // The last MEMBERS entry up to decided().confirm, or null.
     EntryPtr members;
+    // The highest stamped_version() up to decided().confirm.
+    uint32_t max_stamped_version = 0;
     // The fencing number of the entry at decided().confirm.
     uint64_t decided_fencing_number = 0;
     // The digests of the most recent decided entries.

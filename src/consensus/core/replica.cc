@@ -193,7 +193,10 @@ void Replica::Impl::dispatch_event(Event& event) {
             proposer.handle_writes(requests.writes);
             reads.handle_reads(requests.reads);
         },
-        [&](event::Flush&) { proposer.propose_queued_writes(); },
+        [&](event::Flush&) {
+            proposer.propose_queued_writes();
+            heartbeats.announce_if_pending();
+        },
         [&](event::QueryOutcome& query) { proposer.handle_outcome_query(query); },
         [&](event::AbandonRequest& request) { handle_abandon_request(request.token); },
         [&](event::MoveMaster& request) { handover.handle_move_master(request); },
@@ -223,10 +226,6 @@ void Replica::Impl::dispatch_event(Event& event) {
         },
         [&](event::ApplicationVersion& change) {
             peers.set_own_application_version(change.version);
-        },
-        [&](event::AnnounceConfirm&) { heartbeats.announce_confirm_now(); },
-        [&](event::WaitingReaders& readers) {
-            application.set_waiting_readers(readers.are_present);
         },
         [&](event::CpuWait& wait) { suitability.set_cpu_wait_us(wait.us); },
 
@@ -272,6 +271,7 @@ void Replica::Impl::dispatch_message(event::MessageReceived& received) {
         [&](Entries& response) { follower.handle_entries(header, response); },
         [&](Heartbeat& heartbeat) { follower.handle_heartbeat(header, heartbeat); },
         [&](ReadRound& round) { follower.handle_read_round(header, round); },
+        [&](Announce& announce) { follower.handle_announce(header, announce); },
         [&](HeartbeatResponse& response) {
             heartbeats.handle_heartbeat_response(header, response);
         },
@@ -535,6 +535,13 @@ DecidedIndexes Replica::delivered() const {
             std::min(impl_->outcomes.cancel_horizon(), impl_->log.last_index())};
 }
 
+bool Replica::has_pending_announcement() const {
+    return impl_->heartbeats.has_pending_announcement();
+}
+uint32_t Replica::protocol_version(NodeId node) const {
+    return impl_->peers.protocol_version(node);
+}
+uint32_t Replica::max_stamped_version() const { return impl_->outcomes.max_stamped_version(); }
 const EntryPtr& Replica::delivered_members() const { return impl_->outcomes.delivered_members(); }
 EntryPtr Replica::entry(Index index) const { return impl_->log.entry(index); }
 std::optional<Position> Replica::position_at(Index index) const {

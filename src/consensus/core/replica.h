@@ -61,6 +61,12 @@ class Replica {
     uint64_t last_fencing_number() const;
     // Returns the known HISTORY and SKIP entries of this ledger, oldest first.
     const std::vector<EntryPtr>& directives() const;
+    // Returns whether an event::Flush would announce a new confirm index to the followers.
+    bool has_pending_announcement() const;
+    // Returns the highest protocol version that `node` supports, or 0 if that is unknown.
+    uint32_t protocol_version(NodeId node) const;
+    // Returns the highest application version in the stamp of a confirmed, delivered write.
+    uint32_t max_stamped_version() const;
     // Returns the last MEMBERS entry that has been delivered, or null if there is none.
     const EntryPtr& delivered_members() const;
     // Returns the first entry that the application must not receive yet, because a SKIP entry for

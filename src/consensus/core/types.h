@@ -15,7 +15,9 @@ namespace assent {
 
 // The lowest and highest protocol versions that this build supports.
 constexpr uint32_t kProtocolMin = 13;
-constexpr uint32_t kProtocolMax = 13;
+constexpr uint32_t kProtocolMax = 14;
+// The first version that has the message ANNOUNCE, and the reports of applied writes (rule R33).
+constexpr uint32_t kProtocolWithResults = 14;
 
 // The epoch and index of an entry. Positions are ordered by epoch and then by index, so the ledger
 // with the greater last position is more up to date (Raft paper, section 5.4.1).
@@ -262,6 +264,13 @@ struct DecidedEntry {
     EntryPtr entry;
     EntryPtr cancel;
 };
+
+// Returns the application version in the stamp of a confirmed write, and 0 for any other entry.
+inline uint32_t stamped_version(const DecidedEntry& decided) {
+    const Entry& entry = *decided.entry;
+    const bool is_confirmed_write = entry.kind == EntryKind::write && !decided.cancel;
+    return is_confirmed_write && entry.stamp ? entry.stamp->version : 0;
+}
 
 // An application's rejection of the write at `index`.
 struct Rejection {

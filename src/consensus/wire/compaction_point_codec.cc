@@ -85,6 +85,7 @@ void encode_compaction_point(const CompactionPoint& compaction_point, std::strin
     for (const EntryPtr& entry : compaction_point.directives)
         encode_entry(*entry, *encoded.add_directives());
     encoded.set_fencing_number(compaction_point.fencing_number);
+    encoded.set_max_stamped_version(compaction_point.max_stamped_version);
     if (compaction_point.members)
         encode_entry(*compaction_point.members, *encoded.mutable_members());
     encoded.set_horizon(compaction_point.clients.horizon.value);
@@ -134,6 +135,7 @@ Result<CompactionPointPtr> decode_compaction_point(std::string_view bytes) {
     compaction_point->configs = std::move(*configs);
     compaction_point->directives = std::move(*directives);
     compaction_point->fencing_number = encoded.fencing_number();
+    compaction_point->max_stamped_version = encoded.max_stamped_version();
     if (!encoded.members().empty()) {
         Result<EntryPtr> members = decode_entry(encoded.members());
         if (!members) return Error{members.error()};

@@ -148,7 +148,6 @@ struct BodyEncoder {
         body.set_loss_percent(message.loss_percent);
         body.set_application_healthy(can_accept_writes(message.application));
         body.set_application_version(message.application_version);
-        body.set_has_waiting_readers(message.has_waiting_readers);
         body.set_priority(message.priority);
         body.set_sync_us(uint64_t(message.sync_us));
         for (const ListedNode& node : message.nodelist) {
@@ -255,6 +254,11 @@ struct BodyEncoder {
         body.set_epoch(message.epoch.value);
         body.set_id(message.id);
     }
+    void operator()(const Announce& message) const {
+        pb::Announce& body = *to.mutable_announce();
+        body.set_epoch(message.epoch.value);
+        fill(message.announced, body.mutable_announced());
+    }
     void operator()(const HeartbeatResponse& message) const {
         pb::HeartbeatResponse& body = *to.mutable_heartbeat_response();
         body.set_epoch(message.epoch.value);
@@ -321,7 +325,6 @@ Result<Message> status_of(const pb::Status& body) {
     message.loss_percent = std::min(body.loss_percent(), 100u);
     message.application = parse_app_state(body.application(), body.application_healthy());
     message.application_version = body.application_version();
-    message.has_waiting_readers = body.has_waiting_readers();
     message.priority = body.priority();
     message.sync_us = clamp_duration_us(body.sync_us());
     for (const pb::ListedNode& n : body.nodelist())
@@ -455,6 +458,9 @@ Result<Message> message_of(const pb::Envelope& e) {
         }
         case pb::Envelope::kReadRound:
             return Message(ReadRound{Epoch(e.read_round().epoch()), e.read_round().id()});
+        case pb::Envelope::kAnnounce:
+            return Message(Announce{Epoch(e.announce().epoch()),
+                                    decided_indexes_of(e.announce().announced())});
         case pb::Envelope::kHeartbeatResponse: {
             const pb::HeartbeatResponse& body = e.heartbeat_response();
             return Message(

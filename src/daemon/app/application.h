@@ -39,6 +39,8 @@ struct AppliedResult {
     std::string result;
     // True if the write had a result that can no longer be delivered.
     bool is_lost = false;
+    // Identifies the result of an attached application, if that result is explicit.
+    std::optional<uint64_t> checksum{};
 };
 
 // One chunk of a serialized snapshot of the application's state.

@@ -61,6 +61,10 @@ class ClientService : public ports::Clients {
         const net::SessionInfo* info = server_.find(session);
         return info ? ports::User{info->user, info->trusted} : ports::User();
     }
+    pid_t pid_of(uint64_t session) const override {
+        const net::SessionInfo* info = server_.find(session);
+        return info ? info->pid : 0;
+    }
     void close(uint64_t session, pb::Code code, const std::string& reason) override {
         server_.close(session, code, reason);
     }

@@ -80,6 +80,10 @@ LocalGroupOptions GroupSet::make_options(const DaemonConfig& config, const Group
     options.application = group.application;
     options.user = group.user;
     options.digest_every = group.digest_interval;
+    options.get_min_version = [this, name = group.name] {
+        const auto wanted = wanted_.find(name);
+        return wanted == wanted_.end() ? 0 : wanted->second.min_version;
+    };
     options.core.auto_bootstrap = false;
     if (group.application == ApplicationKind::settings) {
         options.ledger_segment_bytes = options.ledger_retain_bytes = 1u << 20;
@@ -117,7 +121,8 @@ std::map<std::string, GroupSet::WantedGroup> GroupSet::list_wanted_groups(
     groups.push_back({kSettingsGroup, ApplicationKind::settings});
     std::map<std::string, WantedGroup> result;
     for (const GroupConfig& group : groups) {
-        WantedGroup& wanted = result[group.name] = {make_options(settings.config, group), {}, {}};
+        WantedGroup& wanted =
+            result[group.name] = {make_options(settings.config, group), {}, {}, group.min_version};
         wanted.options.core.auto_bootstrap = has_bootstrap_file_;
         // Only `cluster create` writes a first version that has new groups.
         wanted.options.core.awaits_joins =
@@ -189,7 +194,8 @@ void GroupSet::update(const NodeSettings& settings) {
             if (!running.generation && wanted->second.generation)
                 close_group_files(nullptr, record_generation);
             needs_restart_ |= wanted->second.values != running.values;
-            wanted->second = {running.options, running.values, wanted->second.generation};
+            wanted->second.options = running.options;
+            wanted->second.values = running.values;
         }
     }
     if (needs_restart_ && !needed_restart)

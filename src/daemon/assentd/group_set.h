@@ -72,6 +72,8 @@ class GroupSet {
         Section values;
         // Unknown while the settings are provisional.
         std::optional<uint32_t> generation;
+        // A change of this setting applies without a restart.
+        uint32_t min_version = 0;
     };
     struct OpeningGroup {
         // Distinguishes this call of open_group() from earlier ones.

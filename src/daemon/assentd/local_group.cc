@@ -34,6 +34,7 @@ namespace assent {
 namespace {
 
 constexpr const char* kDivergedFile = "/diverged";
+constexpr const char* kDisputeFile = "/disputed";
 
 // Returns a nonzero random number. It comes from the kernel, because some values are used as
 // secrets.
@@ -276,6 +277,12 @@ LocalGroup::LocalGroup(Loop& loop, ledger::Env& env, const LocalGroupOptions& op
     // Every node runs the settings, so that group reports the changes for all groups.
     group_options_.logs_view_changes = options_.application == ApplicationKind::settings;
     if (std::ifstream file(diverged_file()); file) std::getline(file, group_options_.divergence);
+    if (std::ifstream file(options_.state_dir + kDisputeFile, std::ios::binary);
+        file && !group_options_.dispute.ParseFromIstream(&file)) {
+        ASSENT_WARNING("group {}: ignoring the damaged file {}{}", options_.name,
+                       options_.state_dir, kDisputeFile);
+        group_options_.dispute.Clear();
+    }
     group_options_.invalid_from = load_invalid_from_index(options_.state_dir);
     has_pending_rescue_ = options_.is_attached() && load_pending_rescue(options_.state_dir);
     std::ifstream(last_backup_file()) >> group_options_.last_backup_ms;
@@ -444,6 +451,19 @@ void LocalGroup::record_divergence(const std::string& reason) {
     std::ofstream file(diverged_file());
     file << reason << std::endl;
     if (!file) ASSENT_WARNING("group {}: cannot write {}", options_.name, diverged_file());
+}
+
+void LocalGroup::record_dispute(const pb::ResultDispute& dispute) {
+    reader_->submit(uint64_t(ports::Reader::dispute),
+                    [this, bytes = dispute.SerializeAsString()]() -> std::function<void()> {
+                        const Result<void> stored =
+                            ledger::replace_file_durably(env_, options_.state_dir + kDisputeFile,
+                                                         bytes);
+                        if (!stored)
+                            ASSENT_WARNING("group {}: {}. Check the disk", options_.name,
+                                           stored.error());
+                        return [] {};
+                    });
 }
 
 bool LocalGroup::record_invalid_from(Index from) {

@@ -128,6 +128,7 @@ class LocalGroup : private ports::Ledger, private ports::Multicast, private port
     uint64_t measure_backlog(Index after) const override { return ledger_->measure_backlog(after); }
     void read_backlog_point(ports::Reader peer, PointFn done) override;
     void record_divergence(const std::string& reason) override;
+    void record_dispute(const pb::ResultDispute& dispute) override;
     bool record_invalid_from(Index from) override;
     void record_gap(const ports::WriteGap& gap) override;
     ports::WriteGap recorded_gap() const override { return write_gap_; }

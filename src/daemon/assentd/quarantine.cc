@@ -55,8 +55,9 @@ std::string new_quarantine_name(const std::string& dir, std::string_view prefix)
 // Returns true for the files that assentd creates. Other files, such as lost+found, are not moved.
 bool is_assentd_file(const std::string& file) {
     return file == "state-a" || file == "state-b" || file == "new" || file == "kv" ||
-           file.starts_with("kv.") || file == "diverged" || file == "store-void" ||
-           file == "write-gap" || file.starts_with("segment-") || file.starts_with("spare-");
+           file.starts_with("kv.") || file == "diverged" || file == "disputed" ||
+           file == "store-void" || file == "write-gap" || file.starts_with("segment-") ||
+           file.starts_with("spare-");
 }
 
 void throw_on_error(const Result<void>& result) {

@@ -40,6 +40,8 @@ class Core {
     virtual ClusterId cluster() const = 0;
     // See the functions of Replica that have these names.
     virtual const std::vector<EntryPtr>& directives() const = 0;
+    virtual uint32_t protocol_version(NodeId) const { return kProtocolMax; }
+    virtual uint32_t max_stamped_version() const { return 0; }
     virtual Index stored() const = 0;
     virtual Index first_withheld_index() const = 0;
     virtual uint64_t last_fencing_number() const = 0;

@@ -35,17 +35,22 @@ Group::Group(const GroupOptions& options, std::unique_ptr<Replica> replica,
       cache_(replica_->delivered()),
       driver_(make_driver(options_, cohort_, cache_, ports_, *this, *this)),
       peer_snapshots_(options.name, options.incarnation, *driver_, ports_, *this),
+      agreement_({{options.name, options.node, options.dispute,
+                   [this](NodeId node) { return comparisons_.find_matching_digest(node); }},
+                  std::chrono::microseconds(options.hang_timeout_us / 2)},
+                 *driver_, cache_, *this, ports_),
       requests_({options_.node, options_.incarnation, name(), options_.request_timeout_us,
                  [this](const pb::Reply& reply) { handle_own_reply(reply); },
                  options_.max_write_bytes, [this] { return cohort_.explain_stopped_writes(); },
-                 [this] { return comparisons_.agrees_with_master(); }},
+                 [this] { return comparisons_.agrees_with_master(); },
+                 driver_->result_log() ? &agreement_ : nullptr},
                 *this, *driver_, ports_),
       watches_({options.one_way_hash, [this] { request_history_end(); }}, *driver_, cache_, ports_,
                *this),
       comparisons_(options.name, options.node, options.digest_every, *driver_, ports_, *this),
       members_(member_options(), replica_->delivered_members(), cache_, *driver_, *this, ports_),
       reporter_({options_, ports_, *replica_, *this, transport_, *driver_, requests_, comparisons_,
-                 peer_snapshots_, members_.backlogs(), cohort_}),
+                 agreement_, peer_snapshots_, members_.backlogs(), cohort_}),
       role_{{}, replica_->view().state.ballot} {
     // A node becomes a voter only after it has caught up (rule R9).
     if (replica_->view().observer) {
@@ -295,13 +300,16 @@ void Group::end_batch() {
     if (!events_.empty()) process_queued_events();
     if (needs_flush_) {
         report_transport_state();
-        if (replica_->has_queued_writes()) run(event::Flush{});
+        if (replica_->has_queued_writes() || replica_->has_pending_announcement())
+            run(event::Flush{});
         needs_flush_ = false;
         driver_->flush();
         watches_.flush();
         if (needs_flush_) ports_.clock.wake_now();
     }
     if (!cohort_.is_retiring()) {
+        agreement_.flush();
+        requests_.review_agreements();
         members_.flush(next(replica_->last().index));
         if (needs_flush_) ports_.clock.wake_now();
     }
@@ -343,6 +351,9 @@ void Group::on_timer() {
             reporter_.timings().record_timer_delay(next_periodic_tick_us_, now_us);
         next_periodic_tick_us_ = next_tick_us(now_us, ApplicationDriver::kTickUs);
         driver_->tick(now_us);
+        agreement_.tick();
+        // A digest settles whether differing results come from differing stores.
+        if (agreement_.has_dispute()) comparisons_.request();
         if (is_master()) comparisons_.start_if_due(connections_, replica_->last().index, now_us);
         peer_snapshots_.tick(now_us);
         release_ledger_entries(now_us);
@@ -354,7 +365,6 @@ void Group::on_timer() {
         watches_.tick();
         driver_->tick_requests();
         members_.tick();
-        driver_->note_subscribers(members_.has_subscribers());
         cohort_.announce_successor(connections_);
         cohort_.grant_device_votes(connections_);
         restore_coordinator_.tick();
@@ -400,6 +410,7 @@ void Group::on_connections(const std::vector<NodeId>& connected) {
     peer_snapshots_.on_connections(connected);
     run(event::Connections{connected});
     comparisons_.handle_connections(connected);
+    agreement_.handle_connections(connected);
     for (NodeId n : disconnected) requests_.retry_forwarded_to(n);
     requests_.retry_unrouted();
 }
@@ -422,9 +433,10 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
         return;
     if (!peers_.is_from_own_cluster(forwarded)) return;
     needs_flush_ = true;
+    if (agreement_.handle_forwarded(from, forwarded)) return;
     if (forwarded.bootstrap()) return run(event::Bootstrap{});
     if (!forwarded.to_server().empty() || !forwarded.to_client().empty()) {
-        peer_snapshots_.set_mismatched_nodes(comparisons_.mismatch().value_or(Mismatch()).nodes);
+        peer_snapshots_.set_mismatched_nodes(reporter_.find_mismatch().value_or(Mismatch()).nodes);
         return peer_snapshots_.on_forwarded(from, forwarded);
     }
     if (driver_->handle_forwarded(from, forwarded) || members_.handle_forwarded(from, forwarded))
@@ -437,10 +449,8 @@ void Group::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
 void Group::on_request(uint64_t session, pb::Request&& request) {
     needs_flush_ = true;
     if (request.has_awaited_acks() && members_.refuse_unknown_node(session, request)) return;
-    if ((request.has_write() || request.has_read()) && !cohort_.is_retiring()) {
-        driver_->note_request();
+    if ((request.has_write() || request.has_read()) && !cohort_.is_retiring())
         return submit_client_request(session, std::move(request));
-    }
     if (try_reply_immediately(session, request) || members_.handle_request(session, request))
         return;
     if (request.has_bootstrap() && !request.bootstrap().force()) request_bootstrap_from_peers();
@@ -547,12 +557,6 @@ ClientId Group::create_client_id() {
 }
 
 // ---- The application
-
-void Group::on_attach(const AttachingProcess& process, const pb::Attach& attach,
-                      pb::AttachReply& reply) {
-    driver_->attach(process, attach, reply);
-    if (reply.code() == pb::DONE) comparisons_.handle_attach();
-}
 
 void Group::on_applied(Index upto, const std::vector<AppliedResult>& results) {
     cohort_.handle_applied();

@@ -98,7 +98,9 @@ class Group : private ReplicaCore, private DriverCallbacks {
     // Handles an Attach request from `process` and fills in `reply`. If the request is accepted,
     // the caller must queue the reply and then call on_attached().
     void on_attach(const AttachingProcess& process, const pb::Attach& attach,
-                   pb::AttachReply& reply);
+                   pb::AttachReply& reply) {
+        driver_->attach(process, attach, reply);
+    }
     void on_attached(uint64_t session) { driver_->activate(session); }
     void on_application_message(uint64_t session, const pb::FromApplication& message) {
         driver_->handle_message(session, message);
@@ -141,10 +143,10 @@ class Group : private ReplicaCore, private DriverCallbacks {
         if (comparisons_.add_state_digest(index, digest)) needs_flush_ = true;
     }
     void on_digest_duration(int64_t us) override { comparisons_.record_duration(us); }
-    void on_results_digest(Index index, uint64_t digest) override {
-        comparisons_.add_results_digest(index, digest);
+    void on_store_replaced() override {
+        comparisons_.handle_store_replaced();
+        agreement_.handle_store_replaced();
     }
-    void on_store_replaced() override { comparisons_.handle_store_replaced(); }
     void submit_client_request(uint64_t session, pb::Request&& request) override;
     void submit_own_request(pb::Request&& request) override;
     void submit_to_ledger(Persist&& request, int64_t now_us) override;
@@ -190,6 +192,7 @@ class Group : private ReplicaCore, private DriverCallbacks {
     LedgerHolds ledger_holds_;
     const std::unique_ptr<ApplicationDriver> driver_;
     PeerSnapshots peer_snapshots_;
+    Agreement agreement_;
     Requests requests_;
     Watches watches_;
     Comparisons comparisons_;

@@ -16,7 +16,6 @@ group_sources = \
 	src/daemon/group/attached/socket_session.h \
 	src/daemon/group/attached/store_validity.cc \
 	src/daemon/group/attached/store_validity.h \
-	src/daemon/group/attached/write_results.cc \
 	src/daemon/group/attached/write_results.h \
 	src/daemon/group/built_in/application_thread.h \
 	src/daemon/group/built_in/built_in_driver.cc \
@@ -35,6 +34,7 @@ group_sources = \
 	src/daemon/group/driver/digests.cc \
 	src/daemon/group/driver/digests.h \
 	src/daemon/group/driver/mismatch.h \
+	src/daemon/group/driver/result_log.h \
 	src/daemon/group/driver/snapshots.cc \
 	src/daemon/group/driver/snapshots.h \
 	src/daemon/group/driver/typical_duration.h \
@@ -73,6 +73,7 @@ group_sources = \
 	src/daemon/group/options.h \
 	src/daemon/group/ports.h \
 	src/daemon/group/replica_core.h \
+	src/daemon/group/requests/agreed_replies.cc \
 	src/daemon/group/requests/explanations.cc \
 	src/daemon/group/requests/follower_reads.cc \
 	src/daemon/group/requests/forwarding.cc \
@@ -88,6 +89,12 @@ group_sources = \
 	src/daemon/group/restore/coordinator.cc \
 	src/daemon/group/restore/coordinator.h \
 	src/daemon/group/restore/messages.h \
+	src/daemon/group/results/agreement.cc \
+	src/daemon/group/results/agreement.h \
+	src/daemon/group/results/disputes.cc \
+	src/daemon/group/results/disputes.h \
+	src/daemon/group/results/result_exchange.cc \
+	src/daemon/group/results/result_exchange.h \
 	src/daemon/group/status/group_reporter.cc \
 	src/daemon/group/status/group_reporter.h \
 	src/daemon/group/status/latencies.cc \

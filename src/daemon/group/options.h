@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "consensus/core/types.h"
+#include "proto/peer.pb.h"
 #include "proto/restore.pb.h"
 
 namespace assent {
@@ -32,10 +33,13 @@ struct GroupOptions {
     // must drop a backlog, because all groups share the disks. The default selects this group.
     std::function<void(const std::vector<NodeId>&)> request_space;
     // The number of entries after which the replicas are compared again. 0 disables comparisons.
-    // One digest of an attached application's write results covers the same number of entries.
     uint64_t digest_every = 0;
     // The value that was last passed to ports::Ledger::record_divergence().
     std::string divergence;
+    // The value that was last passed to ports::Ledger::record_dispute().
+    pb::ResultDispute dispute;
+    // Returns the current value of the setting min_version.
+    std::function<uint32_t()> get_min_version = [] { return 0u; };
     // The value that was last passed to ports::Ledger::record_invalid_from().
     Index invalid_from;
     // The record that was last passed to ports::Ledger::retire() or record_retirement().

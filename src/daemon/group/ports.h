@@ -15,6 +15,7 @@
 #include "consensus/core/update.h"
 #include "daemon/app/lease.h"
 #include "proto/client.pb.h"
+#include "proto/peer.pb.h"
 
 namespace assent::ports {
 
@@ -66,6 +67,8 @@ class Clients {
     // Returns the number of bytes that are queued for the session.
     virtual size_t queued_bytes(uint64_t session) const = 0;
     virtual User user_of(uint64_t session) const = 0;
+    // Returns the process of a session on the Unix socket, or 0 if it is unknown.
+    virtual pid_t pid_of(uint64_t /*session*/) const { return 0; }
     virtual void close(uint64_t session, pb::Code code, const std::string& reason) = 0;
     // Shares a new progress page with a session whose AttachReply has not been queued yet. Returns
     // null if that is not possible.
@@ -120,6 +123,7 @@ enum class Reader : uint64_t {
     watchers,
     write_gap,
     last_backup,
+    dispute,
     backlog,
     first_subscriber,
     first_listener = uint64_t(2) << 32
@@ -186,6 +190,8 @@ class Ledger {
     // Persistently records how the application's state differs from that of the other nodes. An
     // empty string clears the record.
     virtual void record_divergence(const std::string& reason) = 0;
+    // Stores the dispute in the background, in place of the previous one (rule R33).
+    virtual void record_dispute(const pb::ResultDispute& /*dispute*/) {}
     // Persistently records that an attached application's store contains entries of an abandoned
     // history, starting at index `from`. A value of 0 clears the record. Returns whether the record
     // is durable; a full disk can prevent that.

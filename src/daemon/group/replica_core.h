@@ -31,6 +31,10 @@ class ReplicaCore : public Core {
     const Config& config() const override { return replica_->config(); }
     const std::vector<EntryPtr>& configs() const override { return replica_->configs(); }
     const std::vector<EntryPtr>& directives() const override { return replica_->directives(); }
+    uint32_t protocol_version(NodeId node) const override {
+        return replica_->protocol_version(node);
+    }
+    uint32_t max_stamped_version() const override { return replica_->max_stamped_version(); }
     Index stored() const override { return replica_->stored(); }
     Index first_withheld_index() const override { return replica_->first_withheld_index(); }
     uint64_t last_fencing_number() const override { return replica_->last_fencing_number(); }

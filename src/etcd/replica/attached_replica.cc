@@ -286,7 +286,8 @@ assent_model_v1_data_t LedgerReplica::make_client_model(uint32_t flags) const {
 }
 
 assent_model_v1_data_t LedgerReplica::make_application_model() const {
-    assent_model_v1_data_t model = make_client_model(ASSENT_STAMP_WRITES);
+    assent_model_v1_data_t model =
+        make_client_model(ASSENT_STAMP_WRITES | ASSENT_REPLY_AT_CONFIRMATION);
     model.spool = options_.directory.c_str();
     model.version = kStoreVersion;
     model.prepare = [](assent_handle_t, const assent_entry_t* entry, void* self) {

@@ -38,7 +38,21 @@ Outcome decode_result(const pb::Reply& reply, const Method& method) {
     return outcome;
 }
 
-Outcome decode_command_failure(const pb::Reply& reply) {
+// Only a result shows that the command has run, because its write may have been paused or fenced.
+Outcome decode_unacknowledged_command(const pb::Reply& reply, const Method& method) {
+    if (reply.cause() != ASSENT_CAUSE_RESULTS_DIFFER) {
+        if (reply.result().empty())
+            return make_failure(ASSENT_CALL_OUTCOME_UNKNOWN,
+                                fmt::format("{}: {}", machine::kReplyIsMissing, reply.reason()));
+        if (Outcome outcome = decode_result(reply, method); outcome.is_paused) return outcome;
+    }
+    Outcome outcome = make_not_done(reply);
+    outcome.status = ASSENT_CALL_NO_RESULT;
+    return outcome;
+}
+
+Outcome decode_command_failure(const pb::Reply& reply, const Method& method) {
+    if (reply.code() == pb::NOT_ACKNOWLEDGED) return decode_unacknowledged_command(reply, method);
     if (reply.no_result() || (reply.code() == pb::UNKNOWN && reply.index() != 0)) {
         return make_failure(
             ASSENT_CALL_OUTCOME_UNKNOWN,
@@ -179,15 +193,14 @@ std::variant<Description, Outcome> decode_description(const pb::Reply& reply,
     return make_failure(
         ASSENT_CALL_INVALID,
         fmt::format("the application of group '{}' is not a state machine, because "
-                    "{}. Use 'assentctl debug write' and 'assentctl debug read' to send raw "
-                    "requests",
+                    "{}. Use 'assentctl write' and 'assentctl read' to send raw requests",
                     group, error.what()));
 }
 
 Outcome decode_call_reply(const pb::Reply& reply, const Method& method) {
     Outcome outcome = reply.code() == pb::DONE && !reply.no_result() ? decode_result(reply, method)
                       : method.is_query()                            ? make_not_done(reply)
-                                          : decode_command_failure(reply);
+                                          : decode_command_failure(reply, method);
     if (reply.code() != pb::CANCELLED) outcome.index = reply.index();
     return outcome;
 }

@@ -184,7 +184,8 @@ void CallBatcher::on_reply(assent_handle_t, const assent_reply_t* reply, void* u
     const bool is_parsed = (reply->error == CS_OK || reply->outcome == ASSENT_CONFIRMED) &&
                            self.reply_.ParseFromArray(reply->data, int(reply->length));
     if (reply->outcome == ASSENT_CONFIRMED)
-        lane.has_run = is_parsed && !self.reply_.is_paused() && !self.reply_.results().empty();
+        lane.has_run = reply->cause == ASSENT_CAUSE_RESULTS_DIFFER ||
+                       (is_parsed && !self.reply_.is_paused() && !self.reply_.results().empty());
     if (is_parsed && self.reply_.is_paused()) {
         self.await_resumption(lane);
     } else if (reply->error != CS_OK) {
@@ -292,7 +293,7 @@ void CallBatcher::fail_batch(Lane& lane, assent_call_status_t status, const std:
         if (lane.confirmed_index && !lane.has_run) {
             fail_call(std::move(call), ASSENT_CALL_OUTCOME_UNKNOWN,
                       kReplyIsMissing + (": " + message));
-        } else if (cause == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
+        } else if (daemon_code == ASSENT_CAUSE_NOT_ACKNOWLEDGED) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT, message, daemon_code, cause);
         } else if (lane.confirmed_index) {
             fail_call(std::move(call), ASSENT_CALL_NO_RESULT,

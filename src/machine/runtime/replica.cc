@@ -164,7 +164,7 @@ assent_model_v1_data_t Replica::make_model(const assent_replica_options_t& optio
     // Only the Coordinator writes through this handle. Timers, members and the master's task must
     // keep working on nearly full disks, because they release resources.
     model.flags = ASSENT_LATE_DIGESTS | ASSENT_USE_DISK_RESERVE | ASSENT_TRACK_QUERIES |
-                  ASSENT_PREFER_SNAPSHOTS | ASSENT_COMMON_DIGESTS;
+                  ASSENT_PREFER_SNAPSHOTS | ASSENT_STATE_MACHINE;
     model.address = options.address;
     model.group = options.group;
     model.spool = options.directory;
@@ -428,8 +428,11 @@ void Replica::apply_write(const WriteStamp& stamp, std::string_view payload) {
     if (write_.has_capture() && is_state_valid_) checkpointer_.start_capture(write_.capture());
     result_cache_.split_reply(stamp.index, reply_);
     reply_.SerializeToString(&encoded_reply_);
-    require_ok(assent_applied(handle_.get(), stamp.index, checkpointer_.durable_index(),
-                              encoded_reply_.data(), encoded_reply_.size()));
+    uint64_t checksum = 1;
+    for (const StateMachine::StepResult& step : machine_.step_results())
+        checksum = hash_number(step.hash, checksum);
+    require_ok(assent_applied_checksum(handle_.get(), stamp.index, checkpointer_.durable_index(),
+                                       encoded_reply_.data(), encoded_reply_.size(), checksum));
 }
 
 void Replica::handle_version_change(uint32_t previous_version) {

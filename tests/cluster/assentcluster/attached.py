@@ -81,7 +81,7 @@ class Applications:
 
 
 def write_entry(host, data: str, timeout: float = 8):
-    return host.ctl("debug", "write", timeout=timeout, input=data)
+    return host.ctl("write", timeout=timeout, input=data)
 
 
 def write_batch(host, written: int) -> int:

@@ -119,7 +119,11 @@ class Clients:
     async def _write(self, client) -> None:
         while self.writing:
             data = self.make_write()
-            write = Write(data, *(2 * [await client.write(data)]))
+            try:
+                reply = await client.write(data)
+            except self.assent.CallError as error:
+                reply = error.reply
+            write = Write(data, reply, reply)
             self.writes.append(write)
             self.confirmed += write.reply.outcome == self.assent.Outcome.CONFIRMED
             # The pause limits the amount of data in the applications' stores.

@@ -33,7 +33,11 @@ async def write(name, addresses, period, history, stopping):
             count += 1
             key, began = f"{name}-{count}", time.monotonic()
             value = f"{key}@{began:.6f}"
-            reply = await client.write(field(1, field(1, key.encode()) + field(2, value.encode())))
+            put = field(1, field(1, key.encode()) + field(2, value.encode()))
+            try:
+                reply = await client.write(put)
+            except assent.CallError as error:
+                reply = error.reply
             if reply.outcome != assent.Outcome.CONFIRMED:
                 print(
                     f"{time.strftime('%H:%M:%S')} {key}: {OUTCOME_NAMES[reply.outcome]}: "

@@ -379,15 +379,15 @@ def test_results_and_query_replies_reach_clients_on_all_nodes():
     with attached_cluster() as cluster, Applications(cluster, max_pending=1) as applications:
         cluster.start()
         for number, host in enumerate(cluster, 1):
-            result = host.ctl("debug", "write", input=f"write {number}", as_json=False)
+            result = host.ctl("write", input=f"write {number}", as_json=False)
             assert result.rc == 0 and f"line {number}" in result.out, str(result)
         for host in cluster:
-            result = host.ctl("debug", "read", input="count", as_json=False)
+            result = host.ctl("read", input="count", as_json=False)
             assert result.rc == 0 and result.out.startswith("3"), str(result)
         assert [text for _, text in applications.check_same()] == ["write 1", "write 2", "write 3"]
 
         # A restarted application has lost its results, so another node must supply the result.
-        receipt = host.ctl("debug", "write", input="write 4").json
+        receipt = host.ctl("write", input="write 4").json
         applications[host.node].kill()
         applications[host.node].start()
         applications.wait_state(host.node, "healthy")
@@ -533,25 +533,15 @@ def test_diverged_application_is_refused_until_its_store_is_reset():
         assert "a lie" not in texts and f"lie@{divergent} at home" in texts, texts
 
 
-def test_application_with_different_results_is_reported():
-    """An application that has the same store as the others but returns different results is
-    reported in the status, and remains attached.
-    """
-    with (
-        attached_cluster(group_settings="digest_every: 4\n") as cluster,
-        Applications(cluster) as applications,
-    ):
+def test_outvoted_application_recovers_when_its_digest_matches():
+    """An application has the same store as the others, but returns a different result once."""
+    with attached_cluster() as cluster, Applications(cluster) as applications:
         master = cluster.start()
         other = cluster.others(master.node)[0]
         assert write_entry(master, f"misreport@{other.node} once").rc == 0
-        wait_for(
-            lambda: write_entry(master, "more", timeout=20).rc == 0
-            and "different write results" in other.status()["application"]["reason"],
-            30,
-            "the different results to be reported",
-            interval=0.05,
-        )
-        assert applications.state(other.node) == "healthy"
+        for message in ("another result than the majority", "no longer in doubt"):
+            wait_for(lambda text=message: text in "".join(other.daemon.log_tail(200)), 60, message)
+        applications.wait_state(other.node, "healthy")
         assert master.status()["application"]["reason"] == ""
         applications.check_same()
 

@@ -18,15 +18,21 @@ def find_cause(host, *command, **options):
     return json.loads(result.out)["error"]["cause"]
 
 
+async def find_write_cause(assent, client, data):
+    with pytest.raises(assent.Error) as failure:
+        await client.write(data)
+    return failure.value.cause
+
+
 async def check_python_client(assent, host):
     async with assent.Client("missing", host.unix_socket) as client:
-        assert (await client.write(b"x")).cause == "unknown_group"
+        assert await find_write_cause(assent, client, b"x") == "unknown_group"
         with pytest.raises(assent.LibraryError) as failure:
             await client.status()
         assert failure.value.cause == "unknown_group"
     async with assent.Client("kv", host.unix_socket) as client:
-        assert (await client.write(70_000 * b"x")).cause == "write_too_large"
-        assert (await client.write(b"\xff")).cause == "bad_request"
+        assert await find_write_cause(assent, client, 70_000 * b"x") == "write_too_large"
+        assert await find_write_cause(assent, client, b"\xff") == "bad_request"
         assert (await client.read(b"\xff")).cause == "query_refused"
 
 

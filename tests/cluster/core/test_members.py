@@ -729,7 +729,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             )
             cluster.wait_master()
             assert "group import" in cluster[2].ctl("check", as_json=False, timeout=20).out
-            assert cluster[3].ctl("debug", "write", input="+1").rc == 109
+            assert cluster[3].ctl("write", input="+1").rc == 109
 
             def reports_failing_writes():
                 health = cluster[3].ctl("check").json
@@ -770,7 +770,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             assert imported.rc == 0 and "warning" not in imported.err, str(imported)
             repeated = cluster[2].ctl(*command, "--yes")
             assert repeated.rc == 0 and not repeated.json["changed"], str(repeated)
-            written = cluster[3].ctl("debug", "write", "--acks", "all", input="+3", timeout=20)
+            written = cluster[3].ctl("write", "--acks", "all", input="+3", timeout=20)
             assert written.rc == 0, str(written)
             assert programs.check_same_stores(read) == 13
 
@@ -786,7 +786,7 @@ def test_import_gives_all_nodes_the_data_of_one():
             programs.by_node[3].start()
 
             def has_diverged():
-                cluster[1].ctl("debug", "write", input="+1")
+                cluster[1].ctl("write", input="+1")
                 return programs.by_node[3].exit_code == 1 or "diverged" in str(cluster[3].status())
 
             wait_for(has_diverged, 60, "the difference to be found", interval=0.2)

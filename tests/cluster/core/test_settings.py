@@ -73,7 +73,7 @@ def test_settings_change_on_all_nodes_and_need_a_quorum():
             in run_ctl(master, "config", "set", "heartbet_ms=1", code=78).err
         )
         as_nobody = ("setpriv", "--clear-groups", "--reuid=nobody", "--regid=nogroup")
-        for command in ("config export", "-g _settings debug read", "-g _settings watch"):
+        for command in ("config export", "-g _settings read", "-g _settings watch"):
             argv = (*as_nobody, cluster.build.program("assentctl"), *command.split())
             assert master.run(*argv, check=False).returncode == 77, command
 

@@ -60,7 +60,7 @@ def test_old_peer_is_refused():
         cluster.start()
         wait_for(lambda: Client(host).put("k", "kept"), 30, "the first write")
         for command, reason in (("write", "has format 2"), ("read", "answers no queries")):
-            result = host.ctl("debug", command, input=OLD_ENTRY, timeout=20)
+            result = host.ctl(command, input=OLD_ENTRY, timeout=20)
             assert result.rc != 0 and reason in str(result), str(result)
         assert Client(host).get("k") == "kept"
 
@@ -70,7 +70,7 @@ def test_old_ledger_entry_is_never_skipped():
         with stamp_recorders(cluster) as applications:
             host = cluster.start()
             applications.wait_healthy()
-            result = host.ctl("debug", "write", input=OLD_ENTRY, timeout=20)
+            result = host.ctl("write", input=OLD_ENTRY, timeout=20)
             assert result.rc == 0, str(result)
         for attempt in (1, 2):
             server.start()

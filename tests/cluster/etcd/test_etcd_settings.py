@@ -135,7 +135,7 @@ def test_key_for_another_group_cannot_follow_the_writes():
         remote = ("-s", f"{host.address}:5408", "--key-file", "/etc/corosync/reader.key")
         assert host.ctl(*remote, "get", "color", group="kv").json["value"] == "green"
         for group in ("etcd", "_settings"):
-            for command in (("watch", "--from", 1), ("debug", "read"), ("debug", "write")):
+            for command in (("watch", "--from", 1), ("read",), ("write",)):
                 result = host.ctl(*remote, *command, group=group, input="x")
                 assert result.rc == EXIT_NOT_PERMITTED, str(result)
         assert host.ctl(*remote, "put", "color", "red", group="kv").rc == EXIT_NOT_PERMITTED

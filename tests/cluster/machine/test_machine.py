@@ -266,7 +266,7 @@ def check_bad_input(service):
     ):
         with pytest.raises(error, match=text):
             service.call(host, *call)
-    raw_write = host.ctl("debug", "write", input="not a call")
+    raw_write = host.ctl("write", input="not a call")
     assert raw_write.rc == 109 and "assentctl call" in raw_write.out, str(raw_write)
     assert service.read_equal() == before + ["produce x", "before the exception"]
 

@@ -35,7 +35,7 @@ def test_old_backup_and_requests_of_other_formats_are_refused():
         # These requests have only the field `format`.
         for request in ("\x08\x02", "\x08\x04", "\x08\x06"):
             for command in ("write", "read"):
-                refused = host.ctl("debug", command, input=request, timeout=20)
+                refused = host.ctl(command, input=request, timeout=20)
                 assert refused.rc != 0 and "has another format" in str(refused), str(refused)
         assert client.call("list_names") == ["kept"]
 

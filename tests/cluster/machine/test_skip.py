@@ -105,7 +105,8 @@ def test_skip_is_refused_if_a_replica_has_applied_the_command(remedy):
     with start_faulty_service() as service:
         cluster, replicas = service.cluster, service.replicas.by_node
         survivor = cluster.wait_master()
-        service.clients[survivor.node].call("add_or_exit", replicas[survivor.node].pid)
+        with pytest.raises(service.api.NoResult, match="confirmed"):
+            service.clients[survivor.node].call("add_or_exit", replicas[survivor.node].pid)
         stopped = cluster.others(survivor.node)
         (target,) = {find_target(host, "add_or_exit") for host in stopped}
         skip(stopped[0], target, code=NEEDS_FORCE, reason=f"applied on node{survivor.node}")

@@ -194,7 +194,7 @@ def test_notes_survive_restart_kill_and_loss_of_store():
         for invalid in ("long=" + "x" * 59, "x=" + "x" * 5000):
             assert submit(notes, 1, invalid)[0].startswith("cancelled:")
         for invalid in ("", "no separator", "a\0=b"):
-            assert master.ctl("debug", "write", input=invalid).rc == 109
+            assert master.ctl("write", input=invalid).rc == 109
 
         # A store with data can attach only if it has saved the cluster ID.
         for process in notes.by_node.values():
@@ -218,7 +218,7 @@ def test_notes_survive_restart_kill_and_loss_of_store():
         expected = notes.check_same_stores(example.read_notes)
 
         def has_compacted() -> bool:
-            assert master.ctl("debug", "write", input="x" * 400_000).rc == 109
+            assert master.ctl("write", input="x" * 400_000).rc == 109
             return all(host.indexes()["first"] > index for host in cluster)
 
         wait_for(has_compacted, 60, "the ledgers to discard the first notes")
@@ -236,7 +236,7 @@ def test_notes_survive_restart_kill_and_loss_of_store():
         )
         # The next start needs the cluster ID and the index that came with the snapshot.
         notes.restart(lost)
-        written = master.ctl("debug", "write", "--acks", "all", input="col=or", timeout=30)
+        written = master.ctl("write", "--acks", "all", input="col=or", timeout=30)
         assert written.rc == 0, str(written)
         assert notes.check_same_stores(example.read_notes) == [expected[0], "col=or", *expected[2:]]
 
@@ -344,16 +344,13 @@ async def exercise_counter(assent, cluster: Cluster, counters: example.Example) 
             assert reply.outcome == assent.Outcome.CONFIRMED and reply.data == b"%d" % sum(
                 range(node + 1)
             ), str(reply)
-        refused = await clients[1].write(b"-7")
-        assert (
-            refused.outcome == assent.Outcome.CANCELLED and "the sum is 6" in refused.reason
-        ), str(refused)
+        with pytest.raises(assent.Refused, match="the sum is 6"):
+            await clients[1].write(b"-7")
         for invalid in (b"", b"seven", b"+" + 5000 * b"1"):
-            refused = await clients[2].write(invalid)
-            assert refused.outcome == assent.Outcome.CANCELLED and "neither" in refused.reason, str(
-                refused
-            )
-        assert (await clients[0].outcome(refused.id)).outcome == assent.Outcome.CANCELLED
+            with pytest.raises(assent.Refused, match="neither") as refusal:
+                await clients[2].write(invalid)
+        outcome = await clients[0].outcome(refusal.value.reply.id)
+        assert outcome.outcome == assent.Outcome.CANCELLED
         counters.by_node[2].kill()
         reply = await clients[0].write(b"-6")
         assert reply.ok and reply.data == b"0" and (await clients[2].read()).data == b"0", str(

@@ -44,10 +44,10 @@ def test_status_explains_why_writes_are_refused():
                 30,
                 "the status to report that no application is attached",
             )
-            result = wait_refusal(host, "debug", "write", group="jobs", input="x")
+            result = wait_refusal(host, "write", group="jobs", input="x")
             assert result.json["outcome"] == "refused", str(result)
         last = master.ctl("status", group="jobs").json["index"]["last"]
-        wait_refusal(follower1, "debug", "write", group="jobs", input="x")
+        wait_refusal(follower1, "write", group="jobs", input="x")
         assert (
             master.ctl("status", group="jobs").json["index"]["last"] == last
         ), "a refused write was appended to the ledger"

@@ -88,7 +88,7 @@ def check_python_counter(installation, isolation):
     assert cluster.isolation == isolation
 
     def write(node, text):
-        return cluster.ctl(node, "-g", "counter", "debug", "write", input=text).stdout
+        return cluster.ctl(node, "-g", "counter", "write", input=text).stdout
 
     for node in (1, 2, 3):
         wait_for(

@@ -6,6 +6,7 @@ from typing import Any, Iterator
 
 from assent import CallError as CallError
 from assent import Error, ErrorCode, _name_cause
+from assent import NoResult as NoResult
 from assent import NotDone as NotDone
 from assent import OutcomeUnknown as OutcomeUnknown
 from assent import Refused as Refused
@@ -28,10 +29,6 @@ class Unsupported(CallError):
 
 class Failed(CallError):
     """The method raised an unexpected exception. Changes that it made before then remain."""
-
-
-class NoResult(CallError):
-    """The method ran, but its result is too large, is no longer known or has the wrong type."""
 
 
 class Fenced(CallError):

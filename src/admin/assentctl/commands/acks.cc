@@ -40,8 +40,12 @@ pb::Reply AckOption::send(Context& context, pb::Request request) {
     pb::Reply reply = context.send(std::move(request));
     wait_.Clear();
     wait_.mutable_receipts()->Swap(reply.mutable_receipts());
+    for (pb::Receipt& receipt : *wait_.mutable_receipts()) {
+        if (receipt.has_same_result()) receipt.set_result(reply.result());
+    }
     if (reply.code() != pb::NOT_ACKNOWLEDGED) return reply;
     wait_.set_code(reply.code());
+    wait_.set_cause(reply.cause());
     wait_.mutable_reason()->swap(*reply.mutable_reason());
     reply.set_code(pb::DONE);
     return reply;
@@ -54,7 +58,7 @@ pb::Reply AckOption::send_write(Context& context, std::string data, pb::Request:
 }
 
 Json AckOption::format_receipts() const {
-    if (!terms_) return {};
+    if (!terms_ && wait_.code() == pb::DONE) return {};
     Json receipts = Json::array();
     for (const pb::Receipt& receipt : wait_.receipts()) {
         Json& json = receipts.emplace_back(Json{{"node", receipt.node()},
@@ -68,13 +72,16 @@ Json AckOption::format_receipts() const {
 }
 
 Output AckOption::add_receipts(Output output) const {
-    if (!terms_) return output;
+    if (!terms_ && wait_.code() == pb::DONE) return output;
     if (!output.json.is_null()) output.json["receipts"] = format_receipts();
     if (wait_.code() == pb::DONE || output.error) return output;
     output.code = ExitCode::not_acknowledged;
     output.error = CommandError{wait_.reason()};
     output.error->has_heading = false;
-    if (!wait_.receipts().empty())
+    output.error->cause = wait_.cause();
+    if (wait_.cause() == ASSENT_CAUSE_RESULTS_DIFFER)
+        output.error->advice = "Do not repeat the write. Run 'assentctl check'";
+    else if (!wait_.receipts().empty())
         output.error->advice =
             "Do not repeat the write, because a missing application may still process it";
     return output;

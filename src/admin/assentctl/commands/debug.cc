@@ -1,4 +1,4 @@
-// Implements `debug read`, `write`, `outcome` and `sessions`, which work with any application.
+// Implements `read`, `write`, `debug outcome` and `debug sessions`, which work with any application.
 #include "admin/assentctl/commands/acks.h"
 #include "admin/assentctl/output/status_text.h"
 #include "admin/assentctl/table.h"
@@ -66,7 +66,9 @@ struct WriteOutcome : Command {
                                              : "result: " + escape_text(reply.result()) + "\n";
             add_bytes(output.json, "result", reply.result());
         }
-        if (!output.error || output.code == ExitCode::cancelled) return output;
+        if (!output.error || output.code == ExitCode::cancelled ||
+            output.code == ExitCode::not_acknowledged)
+            return output;
         // A failed request reveals nothing about the write.
         output.error->effect.clear();
         if (output.code != ExitCode::compare_failed) output.json["outcome"] = "unknown";
@@ -114,8 +116,8 @@ struct ListSessions : Command {
 }  // namespace
 
 std::unique_ptr<Command> make_debug_sessions() { return std::make_unique<ListSessions>(); }
-std::unique_ptr<Command> make_debug_read() { return std::make_unique<RawRead>(); }
-std::unique_ptr<Command> make_debug_write() { return std::make_unique<RawWrite>(); }
+std::unique_ptr<Command> make_read() { return std::make_unique<RawRead>(); }
+std::unique_ptr<Command> make_write() { return std::make_unique<RawWrite>(); }
 std::unique_ptr<Command> make_debug_outcome() { return std::make_unique<WriteOutcome>(); }
 
 }  // namespace assent::ctl

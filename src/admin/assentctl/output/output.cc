@@ -163,6 +163,9 @@ Output format_write_reply(const pb::Reply& reply, const Context& context) {
     if (code == ExitCode::done) {
         outcome = "confirmed";
         output = {fmt::format("done: index {}, epoch {}\n", reply.index(), reply.epoch())};
+    } else if (code == ExitCode::not_acknowledged) {
+        outcome = "confirmed";
+        output.error->advice = "Do not repeat the write";
     } else if (code == ExitCode::unknown) {
         outcome = "unknown";
         if (!client.empty())
@@ -175,9 +178,10 @@ Output format_write_reply(const pb::Reply& reply, const Context& context) {
     } else {
         output.error->effect = "Nothing was written";
     }
+    const bool is_confirmed = code == ExitCode::done || code == ExitCode::not_acknowledged;
     const bool lacks_reason = output.error && reply.reason().empty();
     output.json = {{"outcome", outcome},
-                   {"changed", code == ExitCode::unknown ? Json() : Json(code == ExitCode::done)},
+                   {"changed", code == ExitCode::unknown ? Json() : Json(is_confirmed)},
                    {"index", number_or_null(reply.index())},
                    {"epoch", number_or_null(reply.epoch())},
                    {"client", client.empty() ? Json() : Json(client)},

@@ -175,6 +175,7 @@ void Bootstrap::bootstrap_from_snapshot(const event::Bootstrap& request) {
     point->configs = {std::move(config_entry)};
     // The snapshot has no client table, so the outcomes of all earlier writes are unknown.
     point->clients.horizon = snapshot.last_index;
+    point->max_stamped_version = request.application_version;
     point->fencing_number =
         choose_first_fencing_number(request.ancestor_fencing_number, context_.wall_ms(),
                                     request.min_fencing_number);

@@ -218,10 +218,10 @@ uint32_t PeerTable::lowest_application_version() const {
     return lowest;
 }
 
-bool PeerTable::has_waiting_readers() const {
-    return std::any_of(latest_statuses_.begin(), latest_statuses_.end(), [this](const auto& item) {
-        return item.second.has_waiting_readers && view_.contains(item.first);
-    });
+uint32_t PeerTable::protocol_version(NodeId node) const {
+    if (node == options_.node) return options_.protocol_max;
+    const Status* status = latest_status(node);
+    return status ? status->protocol_max : 0;
 }
 
 bool PeerTable::has_healthy_application() const {

@@ -57,8 +57,8 @@ class PeerTable {
     uint32_t application_version(NodeId node) const;
     // Returns the lowest application_version() of all voters, including the outgoing ones.
     uint32_t lowest_application_version() const;
-    // Returns whether another node in the view reports event::WaitingReaders.
-    bool has_waiting_readers() const;
+    // Returns the highest protocol version that `node` supports, or 0 if it has sent no STATUS.
+    uint32_t protocol_version(NodeId node) const;
     // Returns whether another node in the view reports a healthy application.
     bool has_healthy_application() const;
     // Returns what each node in the view has reported about its ledger, for inclusion in a STATUS.

@@ -8,6 +8,7 @@
 #include "consensus/core/context.h"
 #include "consensus/core/election/master_state.h"
 #include "consensus/core/membership/cluster_view.h"
+#include "consensus/core/membership/peer_table.h"
 #include "consensus/core/options.h"
 #include "consensus/core/outbox.h"
 #include "consensus/core/quorum.h"
@@ -25,8 +26,9 @@ Heartbeats::Heartbeats(const Components& components)
     : options_(components.options), context_(components.context), log_(components.log),
       hard_state_(components.hard_state), storage_(components.storage),
       outcomes_(components.outcomes), reads_(components.reads), view_(components.view),
-      in_sync_(components.in_sync), master_state_(components.master_state),
-      outbox_(components.outbox), proposer_(components.proposer), progress_(components.progress) {}
+      peers_(components.peers), in_sync_(components.in_sync),
+      master_state_(components.master_state), outbox_(components.outbox),
+      proposer_(components.proposer), progress_(components.progress) {}
 
 void Heartbeats::begin_mastership() {
     last_id_ = last_round_id_ = 0;
@@ -34,7 +36,7 @@ void Heartbeats::begin_mastership() {
     proved_us_ = -1;
     sent_heartbeats_.clear();
     next_heartbeat_us_ = last_quorum_contact_us_ = context_.now_us();
-    announce_confirm_at_us_ = kNever;
+    is_announcement_pending_ = false;
 }
 
 uint64_t Heartbeats::quorum_acknowledged_id() const {
@@ -65,14 +67,14 @@ bool Heartbeats::is_established_in_ring() const {
 
 int64_t Heartbeats::next_deadline_us() const {
     const int64_t timeout_at_us = last_quorum_contact_us_ + options_.master_timeout_us;
-    return std::min({next_heartbeat_us_, announce_confirm_at_us_,
+    return std::min({next_heartbeat_us_, is_announcement_pending_ ? context_.now_us() : kNever,
                      watched_round_ ? watched_round_->deadline_us : kNever,
                      timeout_at_us > context_.now_us() ? timeout_at_us : kNever});
 }
 
 void Heartbeats::send_if_due() {
     if (context_.now_us() >= next_heartbeat_us_) send();
-    if (context_.now_us() >= announce_confirm_at_us_) announce_confirm_now();
+    announce_if_pending();
     check_watched_round();
 }
 
@@ -83,7 +85,7 @@ void Heartbeats::send(bool needs_connection) {
     sent_heartbeats_.push_back({last_id_, context_.now_us(), outcomes_.unstored_bytes()});
     if (sent_heartbeats_.size() > kMaxRememberedHeartbeats) sent_heartbeats_.pop_front();
     if (!needs_connection) next_heartbeat_us_ = context_.next_tick_us(options_.heartbeat_us);
-    announce_confirm_at_us_ = kNever;
+    is_announcement_pending_ = false;
 
     Heartbeat heartbeat;
     heartbeat.epoch = hard_state_.ballot();
@@ -155,15 +157,27 @@ void Heartbeats::schedule_within(int64_t delay_us) {
     next_heartbeat_us_ = std::min(next_heartbeat_us_, context_.now_us() + delay_us);
 }
 
-void Heartbeats::schedule_confirm_announcement(int64_t delay_us) {
-    announce_confirm_at_us_ = std::min(announce_confirm_at_us_, context_.now_us() + delay_us);
+bool Heartbeats::has_pending_announcement() const {
+    return is_announcement_pending_ && master_state_.is_master();
 }
 
-// A node without a connection lacks the entries that bypass CPG. Announcing each of them to that
-// node would put the load back on the ring.
-void Heartbeats::announce_confirm_now() {
-    if (master_state_.is_master() && announce_confirm_at_us_ != kNever)
-        send(/*needs_connection=*/view_.transport().direct);
+// While the entries bypass CPG, a node without a connection lacks them, and announcing each of them
+// to that node would put the load back on the ring. Otherwise such a node needs a heartbeat, as
+// does a node that does not know ANNOUNCE.
+void Heartbeats::announce_if_pending() {
+    if (!has_pending_announcement()) return;
+    const bool is_direct = view_.transport().direct;
+    const auto needs_heartbeat = [&](NodeId node) {
+        if (node != options_.node && !view_.is_connected_to(node)) return !is_direct;
+        return peers_.protocol_version(node) < kProtocolWithResults;
+    };
+    if (std::ranges::any_of(view_.online_nodes(), needs_heartbeat))
+        return send(/*needs_connection=*/is_direct);
+    is_announcement_pending_ = false;
+    const Announce announce{hard_state_.ballot(), master_state_.announced_indexes()};
+    for (const NodeId node : view_.online_nodes()) {
+        if (node != options_.node && view_.is_connected_to(node)) outbox_.send(node, announce);
+    }
 }
 
 void Heartbeats::handle_heartbeat_response(const Header& header,

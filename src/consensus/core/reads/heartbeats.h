@@ -47,14 +47,13 @@ class Heartbeats {
     void maybe_start_read_round();
     // Ensures that the next heartbeat is sent within `delay_us`.
     void schedule_within(int64_t delay_us);
-    // Ensures that followers learn the new confirm index within `delay_us`, by a heartbeat if no
-    // proposal is sent first.
-    void schedule_confirm_announcement(int64_t delay_us);
-    // Sends the heartbeat that is scheduled to announce the confirm index, if there is one.
-    void announce_confirm_now();
-    // Cancels the heartbeat that was scheduled to announce the confirm index, because a proposal
-    // has announced it.
-    void cancel_confirm_announcement() { announce_confirm_at_us_ = kNever; }
+    // Ensures that followers learn the new confirm index at the end of the current batch of events.
+    void schedule_announcement() { is_announcement_pending_ = true; }
+    bool has_pending_announcement() const;
+    // Sends the scheduled announcement, if there is one.
+    void announce_if_pending();
+    // Cancels the scheduled announcement, because a proposal has carried the confirm index.
+    void cancel_announcement() { is_announcement_pending_ = false; }
     // Records a follower's response, which may complete a round.
     void handle_heartbeat_response(const Header& header, const HeartbeatResponse& response);
 
@@ -95,6 +94,7 @@ class Heartbeats {
     const OutcomeTracker& outcomes_;
     const ReadQueue& reads_;
     const ClusterView& view_;
+    const PeerTable& peers_;
     const InSyncTracker& in_sync_;
     const MasterState& master_state_;
     // Components that this class modifies.
@@ -110,8 +110,7 @@ class Heartbeats {
     std::deque<SentHeartbeat> sent_heartbeats_;
     // When the next periodic heartbeat is due.
     int64_t next_heartbeat_us_ = 0;
-    // When a heartbeat must announce the confirm index, or kNever.
-    int64_t announce_confirm_at_us_ = kNever;
+    bool is_announcement_pending_ = false;
     // The send time of the newest heartbeat that a quorum has acknowledged.
     int64_t last_quorum_contact_us_ = 0;
     // The same, but -1 until a quorum has responded in this epoch.

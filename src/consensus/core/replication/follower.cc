@@ -242,6 +242,11 @@ void Follower::handle_heartbeat(const Header& header, const Heartbeat& heartbeat
     respond_to_heartbeat(header.from, heartbeat.epoch, heartbeat.id);
 }
 
+void Follower::handle_announce(const Header& header, const Announce& announce) {
+    if (election_.follow_master(header, announce.epoch))
+        apply_announced_indexes(announce.announced);
+}
+
 // A round does not reveal missing entries, because it usually overtakes the proposals on CPG.
 void Follower::handle_read_round(const Header& header, const ReadRound& round) {
     // Without a connection, the transport would send the response over CPG.

@@ -51,6 +51,7 @@ class Follower {
     // Checks for missing entries, and responds with an ACK and a heartbeat response.
     void handle_heartbeat(const Header& header, const Heartbeat& heartbeat);
     // Responds like handle_heartbeat(), provided that this node is connected to the master.
+    void handle_announce(const Header& header, const Announce& announce);
     void handle_read_round(const Header& header, const ReadRound& round);
     // Resumes appending the entries that were waiting for the disk.
     void handle_persisted();

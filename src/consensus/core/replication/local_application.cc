@@ -52,11 +52,6 @@ void LocalApplication::handle_state_change(AppState state) {
     stale_.invalidate_availability();
 }
 
-void LocalApplication::set_waiting_readers(bool are_present) {
-    if (has_waiting_readers_ != are_present) stale_.invalidate_status();
-    has_waiting_readers_ = are_present;
-}
-
 void LocalApplication::handle_snapshot_progress(const LoadProgress& progress) {
     if (snapshot_progress_ != progress) stale_.invalidate_status();
     snapshot_progress_ = progress;

@@ -57,9 +57,6 @@ class LocalApplication {
     void set_first_ledger_index(Index first) { compacted_index_ = prior(first); }
     // Records a change in the application's health.
     void handle_state_change(AppState state);
-    // See event::WaitingReaders.
-    void set_waiting_readers(bool are_present);
-    bool has_waiting_readers() const { return has_waiting_readers_; }
     // Records the progress of an incoming snapshot, which other nodes display.
     void handle_snapshot_progress(const LoadProgress& progress);
     // Records the application's responses to prepare requests.
@@ -100,7 +97,6 @@ class LocalApplication {
     // These fields are documented at their accessors.
     AppState state_ = AppState::healthy;
     LoadProgress snapshot_progress_;
-    bool has_waiting_readers_ = false;
     uint64_t attach_count_ = 0;
     Index accepted_index_;
     Index applied_index_;

@@ -31,7 +31,7 @@ OutcomeTracker::OutcomeTracker(const Components& components, RecoveredLedger& re
       stored_index_(std::min(recovered.decided().stored, recovered.last.index)),
       delivered_index_(confirm_index_), cancel_horizon_(recovered.decided().stored),
       delivered_bytes_(recovered.decided_bytes), clients_(std::move(recovered.clients)),
-      delivered_members_(recovered.members) {}
+      delivered_members_(recovered.members), max_stamped_version_(recovered.max_stamped_version) {}
 
 void OutcomeTracker::track_recovered_entries() {
     for (Index index = next(confirm_index_); index <= log_.last_index(); index = next(index)) {
@@ -102,6 +102,7 @@ void OutcomeTracker::deliver_entry(Index index, Index stored) {
     cancels_.erase(index);
     if (entry.kind == EntryKind::write) ++(cancel ? counters_.cancelled : counters_.confirmed);
     if (entry.kind == EntryKind::members) delivered_members_ = decided.entry;
+    max_stamped_version_ = std::max(max_stamped_version_, stamped_version(decided));
     if (cancel) {
         constexpr size_t kMaxRecentCancels = 1024;
         recent_cancels_[cancel->index] = cancel;
@@ -202,6 +203,7 @@ void OutcomeTracker::reset_to(const CompactionPoint& point) {
     unapplied_batches_.clear();
     clients_.restore(point.clients);
     delivered_members_ = point.members;
+    max_stamped_version_ = point.max_stamped_version;
     pending_members_.clear();
     confirm_index_ = stored_index_ = delivered_index_ = point.position.index;
     cancel_horizon_ = point.last_cancel.index;

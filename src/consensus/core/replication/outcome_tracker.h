@@ -65,6 +65,8 @@ class OutcomeTracker {
     const ClientTable& clients() const { return clients_; }
     // Returns the last MEMBERS entry that has been delivered, or null if there is none.
     const EntryPtr& delivered_members() const { return delivered_members_; }
+    // Returns the highest stamped_version() of the delivered entries.
+    uint32_t max_stamped_version() const { return max_stamped_version_; }
     // Returns the last MEMBERS entry of the ledger, or null if there is none.
     const EntryPtr& latest_members() const {
         return pending_members_.empty() ? delivered_members_ : pending_members_.back();
@@ -145,6 +147,7 @@ class OutcomeTracker {
     uint64_t delivered_bytes_;
     ClientTable clients_;
     EntryPtr delivered_members_;
+    uint32_t max_stamped_version_;
     // The MEMBERS entries that have not been delivered, oldest first.
     std::vector<EntryPtr> pending_members_;
     std::map<ClientId, SequenceWindow<PendingWrite>> pending_writes_;

@@ -98,7 +98,6 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
     const Index stored = outcomes_.stored_index();
     const Index old_confirm = outcomes_.confirm_index();
     Index new_confirm = old_confirm;
-    bool includes_cancelled_write = false;
     for (Index index = next(old_confirm); index <= stored; index = next(index)) {
         if (log_.entry(index)->kind == EntryKind::write) {
             // A write that has a CANCEL in the ledger must not be confirmed, even if a quorum has
@@ -108,7 +107,6 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
             const Entry* cancel = outcomes_.find_cancel(index);
             const bool is_decided = cancel ? cancel->index <= stored : index <= accepted;
             if (!is_decided) break;
-            if (cancel) includes_cancelled_write = true;
         }
         new_confirm = index;
     }
@@ -117,21 +115,8 @@ void ProgressTracker::advance_confirm_index(Index accepted) {
     const Index epoch_entry = master_state_.epoch_entry_index();
     if (old_confirm < epoch_entry && new_confirm >= epoch_entry)
         update_.log_debug("epoch {} confirmed at index {}", hard_state_.ballot(), new_confirm);
-    const int64_t delay_us = choose_announcement_delay_us(old_confirm);
     outcomes_.advance({new_confirm, stored});
-    // Announce a cancellation without delay, because the followers that rejected the write cannot
-    // accept later ones until they learn its outcome.
-    heartbeats_.schedule_confirm_announcement(includes_cancelled_write ? 0 : delay_us);
-}
-
-// The next proposal usually carries the confirm index. Readers that wait on a follower should not
-// wait for that, unless the writes are so large that they have taken about as long themselves.
-int64_t ProgressTracker::choose_announcement_delay_us(Index old_confirm) const {
-    constexpr uint64_t kSmallBytes = 4096, kBytesPerUs = 16;
-    if (!peers_.has_waiting_readers()) return options_.confirm_delay_us;
-    const uint64_t bytes = log_.bytes_after(old_confirm);
-    return bytes < kSmallBytes ? 0
-                               : std::min(options_.confirm_delay_us, int64_t(bytes / kBytesPerUs));
+    heartbeats_.schedule_announcement();
 }
 
 const FollowerProgress* ProgressTracker::find_node(NodeId node) const {

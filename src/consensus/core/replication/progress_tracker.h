@@ -110,7 +110,6 @@ class ProgressTracker {
     Index quorum_index(Index Progress::*field, Index own_index) const;
     // Advances the confirm index, given that a quorum has accepted the entries up to `accepted`.
     void advance_confirm_index(Index accepted);
-    int64_t choose_announcement_delay_us(Index old_confirm) const;
 
     // Components that this class reads but does not modify.
     const Options& options_;

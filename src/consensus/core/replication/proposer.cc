@@ -316,7 +316,7 @@ void Proposer::propose(const std::vector<std::shared_ptr<Entry>>& batch) {
     proposal.entries.assign(batch.begin(), batch.end());
     proposal.last = log_.last_index();
 
-    heartbeats_.cancel_confirm_announcement();
+    heartbeats_.cancel_announcement();
     last_proposal_us_ = context_.now_us();
     retire_stored_proposals();
     in_flight_.push_back(proposal.last);

@@ -75,7 +75,6 @@ Status StatusSender::make_status() const {
     status.loading = application_.snapshot_progress();
     status.priority = options_.priority;
     status.application_version = peers_.application_version(options_.node);
-    status.has_waiting_readers = application_.has_waiting_readers();
     status.protocol_max = options_.protocol_max;
     return status;
 }

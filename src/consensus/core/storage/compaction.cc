@@ -86,6 +86,7 @@ void Compaction::maybe_create_point() {
     point->directives = select_directives(log_.directives(), delivered);
     point->fencing_number = log_.fencing_number_at(delivered);
     point->members = outcomes_.delivered_members();
+    point->max_stamped_version = outcomes_.max_stamped_version();
     latest_point_ = std::move(point);
     storage_.save_compaction_point(latest_point_);
 }

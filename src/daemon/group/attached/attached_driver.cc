@@ -27,6 +27,22 @@ std::string describe_overdue_checkpoint(Index durable) {
         CheckpointSchedule::kTimeoutUs / 1'000'000, durable);
 }
 
+std::string describe_outvoting(Index index) {
+    return fmt::format(
+        "the application has returned another result than the majority for the write at index {}. "
+        "This node is not master and serves no linearizable reads until its digest matches or its "
+        "store is rebuilt; see 'A replica has diverged' in the runbook",
+        index);
+}
+
+Result<void> check_snapshot_writer(uint32_t writer, uint32_t reader) {
+    if (writer <= reader) return {};
+    return Error{fmt::format(
+        "the snapshot was saved by version {} of the application, but this node runs version {}. "
+        "Upgrade the application on this node",
+        writer, reader)};
+}
+
 bool is_snapshot_message(const pb::FromApplication& message) {
     return message.has_snapshot_chunk() || message.has_snapshot_end() ||
            message.has_snapshot_ack() || message.has_snapshot_loaded();
@@ -68,6 +84,7 @@ void AttachedDriver::attach(const AttachingProcess& process, const pb::Attach& a
     }
     reply.set_code(refusal.code);
     reply.set_reason(refusal.reason);
+    version_refusal_ = check_version(attach) ? "" : refusal.reason;
     if (refusal.code != pb::DONE) {
         store_.record_refusal(attach, refusal.code);
         reply.set_invalidates_state(true);
@@ -82,7 +99,9 @@ void AttachedDriver::attach(const AttachingProcess& process, const pb::Attach& a
     if (std::exchange(version_, attach.version()) != attach.version())
         core_.run(event::ApplicationVersion{version_});
     longest_lease_ms_ = attach.longest_lease_ms();
-    has_common_digests_ = attach.has_common_digests();
+    process_id_ = process.pid;
+    is_state_machine_ = attach.is_state_machine();
+    replies_at_confirmation_ = attach.replies_at_confirmation();
     if (!attach.checkpoints()) checkpoints_ = {};
     checkpoints_.begin_session();
     store_.begin_session(highest_store_index(attach));
@@ -125,9 +144,39 @@ AttachedDriver::Refusal AttachedDriver::check_attach(const AttachingProcess& pro
                                       "only if it hangs. Stop it, or try again later",
                                       attachment_->process.name)};
     }
+    if (const Result<void> fits = check_version(attach); !fits)
+        return {pb::BAD_CONFIGURATION, fits.error()};
     return store_.check_attach(attach, options_.node, is_retired(attach),
                                snapshots_.pending_restore());
 }
+
+// ---- Versions (rule R34)
+
+Result<void> AttachedDriver::check_version(const pb::Attach& attach) const {
+    if (attach.is_state_machine() || attach.replies_at_confirmation()) return {};
+    if (const uint32_t minimum = find_group_min_version(); attach.version() < minimum) {
+        return Error{fmt::format(
+            "the application has version {}, but the group requires version {} or later. Upgrade "
+            "the application on this node",
+            attach.version(), minimum)};
+    }
+    const Snapshots::Restore* restore = snapshots_.pending_restore();
+    return check_snapshot_writer(restore ? restore->point.application_version() : 0,
+                                 attach.version());
+}
+
+// Without an application, check_version() decides when one attaches.
+Result<void> AttachedDriver::check_snapshot_version(uint32_t version) const {
+    return attachment_ ? check_snapshot_writer(version, version_) : Result<void>();
+}
+
+void AttachedDriver::refuse_application(const std::string& reason) {
+    if (attachment_) log_.log_refusal(group_, attachment_->process, reason);
+    version_refusal_ = reason;
+    disconnect(reason);
+}
+
+// ---- The store and the session
 
 // A store that is ahead of the local ledger may attach once the node has caught up, but only if the
 // group has already confirmed the store's entries. Otherwise, the ledger would reach the store's
@@ -294,6 +343,7 @@ void AttachedDriver::send_role_if_changed() {
 
 AttachedDriver::Refusal AttachedDriver::check_save() const {
     if (!is_announced()) return {pb::BUSY, "no application is attached on this node"};
+    if (outvoted_at_) return {pb::BUSY, describe_outvoting(outvoted_at_)};
     if (!socket().supports_snapshots())
         return {pb::OTHER_ERROR,
                 "the application (" + attachment_->process.name + ") cannot save snapshots"};
@@ -318,6 +368,8 @@ void AttachedDriver::on_loaded(Index index) {
     handle_store_replaced(index);
     attachment_->role_barrier = cache_.last();
     attachment_->prepares = {};
+    attachment_->failed_write = Index();
+    attachment_->has_loaded_snapshot = true;
     // The application is announced to the core again, as if it had just attached.
     attachment_->is_announced = false;
 }
@@ -386,6 +438,7 @@ void AttachedDriver::compare_at(Index index) {
 void AttachedDriver::handle_store_replaced(Index index) {
     if (store_.record_replacement(index))
         ASSENT_NOTICE("group {}: the diverged store has been replaced", group_);
+    result_log_.set_applied(Index());
     callbacks_.on_store_replaced();
 }
 
@@ -402,7 +455,6 @@ bool AttachedDriver::handle_forwarded(NodeId from, const pb::Forwarded& forwarde
         skip_poll_.handle_forwarded(from, forwarded);
         return true;
     }
-    if (!forwarded.receipt_query().empty()) note_request();
     return false;
 }
 
@@ -538,6 +590,12 @@ void AttachedDriver::prepare(std::vector<EntryPtr>&& entries) {
         } else if (attachment_->awaits_import) {
             attachment_->prepares.rejected.push_back(
                 {entry->index, describe_pending_import(group_)});
+        } else if (entry->stamp && entry->stamp->version > version_ && !is_runtime()) {
+            attachment_->prepares.rejected.push_back(
+                {entry->index,
+                 fmt::format("the write is stamped with version {}, but the application has "
+                             "version {}",
+                             entry->stamp->version, version_)});
         } else if (crashes_.is_rejected(entry->position(), ports_.clock.raw_us())) {
             // This reason may be stored in a CANCEL entry.
             attachment_->prepares.rejected.push_back(
@@ -579,31 +637,6 @@ void AttachedDriver::forget(Token token) {
     if (attachment_) socket().forget(token);
 }
 
-void AttachedDriver::note_waiting_reader(int64_t now_us) {
-    last_reader_index_ = cache_.last();
-    if (!std::exchange(last_reader_us_, now_us)) core_.run(event::WaitingReaders{true});
-}
-
-void AttachedDriver::note_request() {
-    if (attachment_) note_waiting_reader(ports_.clock.raw_us());
-}
-
-// The report outlasts the last reader, so that it also covers clients that return regularly. It
-// can cost a round of heartbeats for each write, so it ends early once many writes have found no
-// reader. An application's own occasional requests therefore do not slow down a busy group.
-void AttachedDriver::report_waiting_readers(int64_t now_us) {
-    constexpr int64_t kMinLingerUs = 1'000'000, kMaxLingerUs = 30'000'000;
-    constexpr uint64_t kMaxUnreadEntries = 500;
-    const bool is_wasteful = cache_.last().value >= last_reader_index_.value + kMaxUnreadEntries;
-    const int64_t linger_us = is_wasteful ? kMinLingerUs : kMaxLingerUs;
-    if (queries_.has_parked()) {
-        note_waiting_reader(now_us);
-    } else if (last_reader_us_ && now_us - last_reader_us_ >= linger_us) {
-        last_reader_us_ = 0;
-        core_.run(event::WaitingReaders{false});
-    }
-}
-
 // ---- Work at the end of a batch
 
 void AttachedDriver::flush() {
@@ -618,9 +651,13 @@ void AttachedDriver::flush() {
 void AttachedDriver::announce_session() {
     if (!is_active() || attachment_->is_announced || store_.has_diverged()) return;
     attachment_->is_announced = true;
-    attachment_->applied_at_announcement = std::min(socket().applied(), cache_.last());
     results_.begin_session(socket().applied());
     attachment_->last_promised = core_.accepted();
+    // The writes that a snapshot includes have no results. Others lost them with a process.
+    const Index known = result_log_.version() == version_ ? result_log_.applied() : Index();
+    update_result_log({});
+    if (!attachment_->has_loaded_snapshot && result_log_.applied() > known)
+        result_log_.mark_lost(result_log_.applied());
     report_attached();
 }
 
@@ -659,7 +696,6 @@ void AttachedDriver::process_replies() {
         callbacks_.on_digest(digest.index, digest.value);
     }
     for (const Token token : replies.parked_queries) queries_.park(token);
-    if (!replies.parked_queries.empty()) report_waiting_readers(ports_.clock.raw_us());
     for (const auto& reply : replies.responses) {
         if (queries_.remove(reply.token))
             callbacks_.on_query_response(reply.token, reply.response, reply.applied);
@@ -668,38 +704,38 @@ void AttachedDriver::process_replies() {
 
 void AttachedDriver::process_results(const std::vector<AppliedResult>& results) {
     results_.add(results);
+    update_result_log(results);
     if (!is_announced()) return;
     const bool idle = !socket().busy_since_us();
-    const Index announced = attachment_->applied_at_announcement;
-    const std::optional<Index> before = report_applied(results);
-    if (!before) return;
+    if (!report_applied(results)) return;
     results_.record_applied(reported_applied_index_);
     crashes_.forget(reported_applied_index_);
     if (idle) crashes_.clear_description();
-
-    // A digest is reported at each multiple of the span, so that all nodes cover the same writes.
-    const uint64_t span = options_.digest_every;
-    if (!span || reported_applied_index_.value / span == before->value / span) return;
-    const Index upto(reported_applied_index_.value / span * span), after(upto.value - span);
-    if (store_.contains_invalid_entries(upto) || announced > after) return;
-    if (const auto digest = results_.compute_digest(after, upto))
-        callbacks_.on_results_digest(upto, *digest);
 }
 
-void AttachedDriver::set_result_mismatch(const std::string& reason) {
-    if (!attachment_) return;
-    attachment_->result_mismatch = reason;
-    if (!reason.empty() && !std::exchange(attachment_->has_logged_mismatch, true))
-        ASSENT_WARNING(
-            "group {}: the application ({}) returns different write results than the other nodes: "
-            "{}",
-            group_, attachment_->process.name, reason);
+// A store that must be replaced has applied nothing that counts.
+void AttachedDriver::update_result_log(const std::vector<AppliedResult>& results) {
+    const Index applied =
+        is_announced() ? std::min(socket().applied(), cache_.last()) : result_log_.applied();
+    if (store_.has_diverged() || store_.is_invalid() || store_.contains_invalid_entries(applied))
+        return result_log_.set_applied(Index());
+    if (!is_announced()) return;
+    result_log_.set_version(version_);
+    Index& failed = attachment_->failed_write;
+    for (const AppliedResult& result : results) {
+        if (is_state_machine_ && result.is_lost && !failed) failed = result.index;
+        if (result.checksum && !failed && !replies_at_confirmation_)
+            result_log_.add(result.index, *result.checksum);
+    }
+    result_log_.set_applied(failed ? prior(failed) : applied);
 }
 
 // Sends as much pending work as the session's windows allow.
 void AttachedDriver::send_pending_work() {
     // A diverged application may stay attached only while a restore is in progress.
     if (store_.has_diverged() && !snapshots_.is_busy()) return disconnect(describe_divergence());
+    if (is_active() && version_ < min_version())
+        return refuse_application(check_version(attachment_->request).error());
     if (!is_active() || withdraw_for_restore() || !is_announced()) return;
     // If the restore was abandoned, announce the session again so that the core repeats the
     // withdrawn prepare requests.
@@ -783,14 +819,24 @@ void AttachedDriver::tick(int64_t now_us) {
     log_.tick(now_us);
     if (attachment_) attachment_->track_step_progress(now_us);
     maybe_record_gap(now_us);
-    report_waiting_readers(now_us);
     if (attachment_)
         attachment_->initial_source.tick(group_, core_, snapshots_.is_loading(), now_us);
     ApplicationDriver::tick(now_us);
     check_store_ahead_of_ledger();
 }
 
+// A hung application can be replaced, and one that is loading is being repaired.
 ApplicationStatus AttachedDriver::status_at(int64_t now_us) const {
+    ApplicationStatus status = describe_session(now_us);
+    if (outvoted_at_ && !store_.has_diverged() && status.state != AppState::hung &&
+        status.state != AppState::loading) {
+        status.state = AppState::diverged;
+        status.reason = describe_outvoting(outvoted_at_);
+    }
+    return status;
+}
+
+ApplicationStatus AttachedDriver::describe_session(int64_t now_us) const {
     ApplicationStatus status;
     status.reason = crashes_.description();
     if (store_.has_diverged()) {
@@ -800,8 +846,9 @@ ApplicationStatus AttachedDriver::status_at(int64_t now_us) const {
     }
     if (!attachment_) {
         status.state = AppState::absent;
-        status.reason = "no application is attached" +
-                        (crashes_.description().empty() ? "" : "; " + crashes_.description());
+        const std::string& detail =
+            version_refusal_.empty() ? crashes_.description() : version_refusal_;
+        status.reason = "no application is attached" + (detail.empty() ? "" : "; " + detail);
         return status;
     }
     status.durable = snapshots_.releasable_index(
@@ -849,11 +896,6 @@ ApplicationStatus AttachedDriver::status_at(int64_t now_us) const {
                                     socket().applied());
     } else if (status.is_checkpoint_overdue) {
         status.reason = describe_overdue_checkpoint(socket().durable());
-    } else if (!attachment_->result_mismatch.empty()) {
-        status.reason = fmt::format(
-            "the application returns different write results than the other nodes: {}; clients may "
-            "receive either result. Check that all nodes run the same version of the application",
-            attachment_->result_mismatch);
     }
     status.lacks_snapshots = !socket().supports_snapshots();
     return status;

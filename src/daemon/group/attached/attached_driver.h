@@ -63,12 +63,6 @@ class AttachedDriver final : public ApplicationDriver {
     void prepare(std::vector<EntryPtr>&& entries) override;
     void on_decided(Index upto) override;
     void set_role(bool is_master, Epoch epoch) override;
-    // Confirmations are then urgent, because such a client usually waits until this node's
-    // application has applied an entry.
-    void note_request() override;
-    void note_subscribers(bool are_present) override {
-        if (are_present) note_request();
-    }
     void query(Token token, Index after, const std::string& request, uint64_t) override {
         queries_.add(token, after, request);
     }
@@ -89,10 +83,20 @@ class AttachedDriver final : public ApplicationDriver {
     void handle_message(uint64_t session, const pb::FromApplication& message) override;
     bool needs_snapshot() const override;
     void compare_at(Index index) override;
-    DigestVersion digest_version() const override { return {version_, has_common_digests_}; }
+    DigestVersion digest_version() const override { return {version_, is_state_machine_}; }
     // Also disconnects the application.
     void set_diverged(const std::string& reason) override;
-    void set_result_mismatch(const std::string& reason) override;
+    const ResultLog* result_log() const override { return &result_log_; }
+    bool has_compared_results() const override { return !replies_at_confirmation_; }
+    void set_outvoted(Index index) override { outvoted_at_ = index; }
+    // A state machine's client orders its local queries after its own commands instead.
+    bool is_application_process(uint64_t session) const override {
+        return !is_runtime() && process_id_ && ports_.clients.pid_of(session) == process_id_;
+    }
+    uint32_t min_version() const override { return is_runtime() ? 0 : find_group_min_version(); }
+    uint32_t snapshot_version() const override { return is_runtime() ? 0 : version_; }
+    Result<void> check_snapshot_version(uint32_t version) const override;
+    void refuse_application(const std::string& reason) override;
     void flush() override;
     void tick(int64_t now_us) override;
     void maybe_request_checkpoint(bool is_ledger_held, int64_t now_us) override;
@@ -130,7 +134,14 @@ class AttachedDriver final : public ApplicationDriver {
     bool is_retired(const pb::Attach& attach) const {
         return options_.is_retired({attach.cluster_high(), attach.cluster_low()});
     }
+    // Returns whether the application is assent's own code, which enforces its versions itself.
+    bool is_runtime() const { return is_state_machine_ || replies_at_confirmation_; }
+    uint32_t find_group_min_version() const {
+        return std::max(core_.max_stamped_version(), options_.get_min_version());
+    }
+    Result<void> check_version(const pb::Attach& attach) const;
     Refusal check_attach(const AttachingProcess& process, const pb::Attach& attach) const;
+    ApplicationStatus describe_session(int64_t now_us) const;
     void check_store_ahead_of_ledger();
     void maybe_record_gap(int64_t now_us);
     bool withdraw_for_restore();
@@ -141,12 +152,11 @@ class AttachedDriver final : public ApplicationDriver {
     bool is_beyond_store(Index index) const;
     bool can_replay_up_to(Index index) const;
     pb::WriteProgress::State classify_write(Index index) const;
-    void note_waiting_reader(int64_t now_us);
-    void report_waiting_readers(int64_t now_us);
     void announce_session();
     void process_replies();
     void record_prepare_latency(const Replies& replies);
     void process_results(const std::vector<AppliedResult>& results);
+    void update_result_log(const std::vector<AppliedResult>& results);
     void send_pending_work();
     bool is_in_current_epoch(Index index) const;
     void send_role_if_changed();
@@ -160,6 +170,11 @@ class AttachedDriver final : public ApplicationDriver {
     StoreValidity store_{core_, cache_, ports_.ledger, options_.divergence, options_.invalid_from};
     QueryTable queries_;
     WriteResults results_{options_.max_results, options_.max_result_bytes};
+    ResultLog result_log_;
+    // Why the last application was refused, if its version was the cause.
+    std::string version_refusal_;
+    // See set_outvoted().
+    Index outvoted_at_;
     CrashTracker crashes_;
     CheckpointSchedule checkpoints_;
     AttachLog log_;
@@ -172,15 +187,12 @@ class AttachedDriver final : public ApplicationDriver {
     // The values that the most recent session has reported.
     uint64_t longest_lease_ms_ = 0;
     uint32_t version_ = 0;
-    bool has_common_digests_ = false;
+    pid_t process_id_ = 0;
+    bool is_state_machine_ = false, replies_at_confirmation_ = false;
     bool is_master_ = false;
     Epoch epoch_;
     int64_t last_ping_us_ = 0;
     int64_t next_gap_check_us_ = 0;
-    // When a reader was last seen, or 0 if the core has been told that no readers are waiting.
-    int64_t last_reader_us_ = 0;
-    // The last decided entry at the time when a reader was last seen.
-    Index last_reader_index_;
     // The core's HISTORY and SKIP entries at the last call of track_skip_entries().
     std::vector<EntryPtr> known_directives_ = core_.directives();
     // The cached results that have been looked up, but not reported yet.

@@ -171,8 +171,6 @@ struct Attachment {
     std::unique_ptr<ports::ProgressPage> progress_page;
     // Whether the AttachReply has been queued, and whether the core has been notified.
     bool is_active = false, is_announced = false;
-    // The application's applied index when the core was notified.
-    Index applied_at_announcement;
     ClusterId sent_history;
     // The role and epoch that were last sent.
     std::optional<std::pair<bool, Epoch>> sent_role;
@@ -196,9 +194,9 @@ struct Attachment {
     } prepares;
     // The entries up to this index were accepted before the session began.
     Index last_promised;
-    // How the write results differ from the majority's, or empty if they do not.
-    std::string result_mismatch;
-    bool has_logged_mismatch = false;
+    // A state machine has reported this write as applied, although it could not run it.
+    Index failed_write;
+    bool has_loaded_snapshot = false;
     // The step that was named when a Ping was last seen pending, and the time of its last change.
     ports::ApplicationStep last_seen_step;
     int64_t step_progress_us = 0;

@@ -26,7 +26,6 @@ class QueryTable {
     void add(Token token, Index after, const std::string& text) { active_[token] = {after, text}; }
     // Returns the queries that the application has not parked.
     std::map<Token, PendingQuery>& active() { return active_; }
-    bool has_parked() const { return !parked_.empty(); }
     void park(Token token) { parked_.insert(active_.extract(token)); }
     // Returns whether the query existed.
     bool remove(Token token) { return active_.erase(token) || parked_.erase(token); }

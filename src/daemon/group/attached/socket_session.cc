@@ -1,10 +1,14 @@
 #include "daemon/group/attached/socket_session.h"
 
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
 #include <algorithm>
 
 #include "common/codec/member_table.h"
 #include "consensus/core/digest.h"
 #include "consensus/core/text.h"
+#include "daemon/group/driver/result_log.h"
 #include "daemon/group/history.h"
 
 namespace assent::attached {
@@ -50,8 +54,9 @@ SocketSession::SocketSession(const pb::Attach& attach, const SessionLimits& limi
                                         : limits.max_pending),
       supports_digests_(attach.digests()), supports_snapshots_(attach.snapshots()),
       keeps_prepares_(attach.keeps_prepares()), wants_members_(attach.wants_members()),
-      delivered_index_(attach.applied()), reported_applied_(attach.applied()),
-      durable_index_(attach.durable()), last_write_index_(attach.applied()) {}
+      is_state_machine_(attach.is_state_machine()), delivered_index_(attach.applied()),
+      reported_applied_(attach.applied()), durable_index_(attach.durable()),
+      last_write_index_(attach.applied()) {}
 
 // ---- Messages to the application
 
@@ -378,12 +383,21 @@ Result<void> SocketSession::handle_message(const pb::FromApplication::Applied& m
     durable_index_ = std::max(durable_index_, Index(message.durable()));
     for (const pb::FromApplication::Applied::Result& result : message.results()) {
         const Index index(result.index());
-        if (mark_applied(index) && (result.is_lost() || !result.data().empty()))
-            replies_.results.push_back(
-                {index, result.is_lost() ? std::string() : result.data(), result.is_lost()});
+        if (mark_applied(index))
+            replies_.results.push_back({index, result.is_lost() ? std::string() : result.data(),
+                                        result.is_lost(), compute_checksum(result)});
     }
     mark_applied(upto);
     return {};
+}
+
+// The reply of a state machine contains messages, which may legitimately differ between replicas.
+std::optional<uint64_t> SocketSession::compute_checksum(
+    const pb::FromApplication::Applied::Result& result) const {
+    if (result.has_checksum()) return result.checksum();
+    if (result.is_lost() || is_state_machine_) return {};
+    const std::string& data = result.data();
+    return data.empty() ? ResultLog::kEmptyResult : XXH3_64bits(data.data(), data.size());
 }
 
 bool SocketSession::mark_applied(Index upto) {

@@ -194,6 +194,8 @@ class SocketSession final : public ApplicationSession {
     // Makes `entry` the last write of `run_`. Returns false if that has required a new run, whose
     // message is still empty. `is_compatible` means that the current message can describe `entry`.
     bool extend_run(const Entry& entry, bool is_compatible);
+    std::optional<uint64_t> compute_checksum(
+        const pb::FromApplication::Applied::Result& result) const;
     // Marks the writes up to `upto` as applied. Returns whether `upto` was an unapplied write.
     bool mark_applied(Index upto);
     Result<void> record_acceptance(uint64_t index, uint64_t request_id);
@@ -216,6 +218,7 @@ class SocketSession final : public ApplicationSession {
     const bool keeps_prepares_;
     // See Attach.wants_members. A MEMBERS entry then counts as a write in this class.
     const bool wants_members_;
+    const bool is_state_machine_;
     Index delivered_index_;
     // The applied index that the application last reported in Attach or Applied.
     Index reported_applied_;

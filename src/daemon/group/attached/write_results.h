@@ -21,6 +21,7 @@ class WriteResults {
     }
     void add(const std::vector<AppliedResult>& results) {
         for (const AppliedResult& r : results) {
+            if (r.result.empty() && !r.is_lost) continue;
             std::optional<std::string>& cached = results_[r.index];
             bytes_ += r.result.size() - (cached ? cached->size() : 0);
             cached = r.is_lost ? std::nullopt : std::optional(r.result);
@@ -43,8 +44,6 @@ class WriteResults {
             return std::string();
         return Error{fmt::format("the result of the write at index {} is not known", index.value)};
     }
-    // Returns the digest of the results in (after, upto], or nothing unless all are known.
-    std::optional<uint64_t> compute_digest(Index after, Index upto);
 
   private:
     const size_t max_count_;

@@ -85,11 +85,6 @@ BuiltInDriver::BuiltInDriver(const GroupOptions& options, ApplicationThread& thr
     }
 }
 
-void BuiltInDriver::note_subscribers(bool are_present) {
-    if (std::exchange(has_reported_subscribers_, are_present) != are_present)
-        core_.run(event::WaitingReaders{are_present});
-}
-
 void BuiltInDriver::deliver_entries() {
     if (pause_for_restore() || needs_snapshot()) return;
     deliver_decided_entries();

@@ -100,7 +100,6 @@ class BuiltInDriver : public ApplicationDriver {
     pb::LeaseHolders list_holders() const override { return leases_.list_holders(); }
     bool is_urgent(const std::vector<DecidedEntry>& entries) const override;
     void on_decided(Index) override { deliver_entries_if_due(); }
-    void note_subscribers(bool are_present) override;
     void request_apply(Index upto) override;
     void query(Token token, Index after, const std::string& request, uint64_t user_key) override;
     void look_up_result(Token token, Index index) override;
@@ -143,7 +142,6 @@ class BuiltInDriver : public ApplicationDriver {
     ClientId own_client_id_;
     uint64_t own_sequence_ = 0;
     // Whether the last report to the core was that subscribers are waiting for writes.
-    bool has_reported_subscribers_ = false;
     // The highest index that a request is waiting to see applied.
     Index awaited_index_;
     // Whether decided entries remained undelivered after the last delivery.

@@ -98,15 +98,15 @@ void ApplicationDriver::report_attached() {
     callbacks_.on_applied(reported_applied_index_, {});
 }
 
-std::optional<Index> ApplicationDriver::report_applied(const std::vector<AppliedResult>& results) {
+bool ApplicationDriver::report_applied(const std::vector<AppliedResult>& results) {
     const Index applied = std::min(session()->applied(), cache_.last());
-    if (applied <= reported_applied_index_) return {};
-    const Index before = std::exchange(reported_applied_index_, applied);
+    if (applied <= reported_applied_index_) return false;
+    reported_applied_index_ = applied;
     if (apply_timer_.timed_index && apply_timer_.timed_index <= applied)
         apply_timer_.stop(ports_.clock.raw_us());
     core_.run(event::Applied{applied});
     callbacks_.on_applied(applied, results);
-    return before;
+    return true;
 }
 
 // ---- Snapshots
@@ -126,6 +126,9 @@ void ApplicationDriver::save_snapshot(const Snapshots::Client& client) {
 void ApplicationDriver::restore_snapshot(const Snapshots::Client& client,
                                          const Snapshots::Restore& restore) {
     if (!snapshots_.ensure_idle(client)) return;
+    if (const auto fits = check_snapshot_version(restore.point.application_version()); !fits)
+        return snapshots_.refuse(client, restore.is_trial ? pb::BAD_REQUEST : pb::BAD_CONFIGURATION,
+                                 fits.error());
     if (restore.is_trial) {
         if (!can_test_snapshots())
             return snapshots_.refuse(client, pb::NEEDS_FORCE,
@@ -216,9 +219,9 @@ Result<void> ApplicationDriver::handle_snapshot_end(pb::SnapshotEnd end) {
                         "this node; try again later",
                         index));
     }
-    return snapshots_.handle_save_end(end, session()->delivered_index(),
-                                      make_snapshot_point(core_,
-                                                          session()->last_equivalent_index(index)));
+    pb::HistoryPoint point = make_snapshot_point(core_, session()->last_equivalent_index(index));
+    point.set_application_version(snapshot_version());
+    return snapshots_.handle_save_end(end, session()->delivered_index(), point);
 }
 
 Result<void> ApplicationDriver::handle_snapshot_loaded(

@@ -16,6 +16,7 @@
 #include "daemon/app/application.h"
 #include "daemon/group/core.h"
 #include "daemon/group/driver/application_session.h"
+#include "daemon/group/driver/result_log.h"
 #include "daemon/group/driver/snapshots.h"
 #include "daemon/group/status/latencies.h"
 #include "daemon/group/streams/feed.h"
@@ -29,8 +30,8 @@ namespace assent {
 class DriverCallbacks {
   public:
     virtual ~DriverCallbacks() = default;
-    // Reports that all entries up to `upto` are applied. `results` contains the non-empty write
-    // results in index order.
+    // Reports that all entries up to `upto` are applied. `results` is in index order, and contains
+    // at least the non-empty write results.
     virtual void on_applied(Index upto, const std::vector<AppliedResult>& results) = 0;
     // Reports the response to ApplicationDriver::query() or ApplicationDriver::look_up_result().
     // The response is valid for the state at index `applied`.
@@ -43,9 +44,6 @@ class DriverCallbacks {
     virtual void on_digest(Index index, uint64_t digest) = 0;
     // Reports how long the application took to compute a digest.
     virtual void on_digest_duration([[maybe_unused]] int64_t duration_us) {}
-    // Reports the digest of an attached application's write results in the interval that ends at
-    // `index`.
-    virtual void on_results_digest(Index index, uint64_t digest) = 0;
     // Reports that the application has started with an empty store or has loaded a snapshot.
     virtual void on_store_replaced() = 0;
 
@@ -169,11 +167,6 @@ class ApplicationDriver {
 
     // ---- Requests
 
-    // Records that a client of this node has sent a write or a read.
-    virtual void note_request() {}
-    // Records whether this node has subscribers, which need each confirmation at once. Called every
-    // kTickUs.
-    virtual void note_subscribers(bool are_present) = 0;
     // Notifies the driver that a request is waiting for the entries up to `upto` to be applied.
     // Other entries may be delayed for batching.
     virtual void request_apply([[maybe_unused]] Index upto) {}
@@ -240,10 +233,28 @@ class ApplicationDriver {
     // Records that the application's state differs from the majority's, as described by `reason`.
     // The state accepts no writes and serves no reads until it has been replaced.
     virtual void set_diverged(const std::string& reason) = 0;
-    // Records that the application's recent write results differ from the majority's. The
-    // application keeps running, because its state may still be correct. An empty `reason` clears
-    // the condition.
-    virtual void set_result_mismatch(const std::string& /*reason*/) {}
+
+    // ---- Results and versions, which concern only attached applications (rules R33 and R34)
+
+    // Returns how far the application has applied the writes, or null if it is not attached by a
+    // socket. The pointer is valid for the life of the driver.
+    virtual const ResultLog* result_log() const { return nullptr; }
+    // Returns whether a write succeeds only when the applications agree on its result.
+    virtual bool has_compared_results() const { return false; }
+    // Records that a majority has contradicted the result of the write at `index`. The application
+    // keeps running, because its state may still be correct. The index 0 clears the condition.
+    virtual void set_outvoted(Index /*index*/) {}
+    // Returns whether the client `session` belongs to the process that stores the data, and so
+    // expects to find its own writes there.
+    virtual bool is_application_process(uint64_t /*session*/) const { return false; }
+    // Returns the lowest version that may attach.
+    virtual uint32_t min_version() const { return 0; }
+    // Returns the lowest version that may load a snapshot of the local application.
+    virtual uint32_t snapshot_version() const { return 0; }
+    // Returns an error if the local application is too old for a snapshot of that `version`.
+    virtual Result<void> check_snapshot_version(uint32_t /*version*/) const { return {}; }
+    // Disconnects the application, which must not attach again until an operator has acted.
+    virtual void refuse_application(const std::string& /*reason*/) {}
 
     // ---- Batches and timers
 
@@ -332,9 +343,9 @@ class ApplicationDriver {
     // Notifies the core and the group that a new application has attached, or that the
     // application's store has been replaced.
     void report_attached();
-    // Reports newly applied entries to the core and the group. Returns the previously reported
-    // applied index, or nothing if the application has made no progress.
-    std::optional<Index> report_applied(const std::vector<AppliedResult>& results);
+    // Reports newly applied entries to the core and the group. Returns false if the application has
+    // made no progress.
+    bool report_applied(const std::vector<AppliedResult>& results);
     // Starts a pending snapshot load once all delivered entries are applied. Returns true if a
     // restore is pending or in progress, in which case nothing else may be delivered.
     bool pause_for_restore();

@@ -16,20 +16,22 @@ class Comparisons {
     Comparisons(const std::string& group, NodeId self, uint64_t interval, ApplicationDriver& driver,
                 const Ports& ports, const Core& core)
         : group_(group), driver_(driver), ports_(ports), core_(core),
-          states_(0, group, self, ports.peers, core),
-          results_(interval, group, self, ports.peers, core), schedule_(interval) {}
+          states_(group, self, ports.peers, core), schedule_(interval) {}
 
     std::optional<Mismatch> mismatch() const { return states_.mismatch(); }
     // Returns whether the state matched the master's in the last comparison since this process
     // started, or comparisons are disabled.
     bool agrees_with_master() const {
-        return !schedule_.is_enabled() || states_.agrees_with(core_.master());
+        return !schedule_.is_enabled() || states_.find_agreement(core_.master());
+    }
+    // Returns the index at which the state last matched that of `node`, or 0 if it did not.
+    Index find_matching_digest(NodeId node) const {
+        return states_.find_agreement(node).value_or(Index());
     }
     // A newly connected node may have restarted with a different store.
     void request() { schedule_.request(); }
     void handle_connections(const std::vector<NodeId>& connected) {
         states_.on_connections(connected);
-        results_.on_connections(connected);
     }
     // Compares at `last`, the end of the master's ledger, because no node has applied more yet.
     void start_if_due(const std::vector<NodeId>& nodes, Index last, int64_t now_us) {
@@ -47,12 +49,9 @@ class Comparisons {
             if (from == core_.master()) join(Index(message.compare_at()), message.comparison_id());
             return true;
         }
-        if (!message.digests_size() && !message.result_digests_size() && !message.store_replaced())
-            return false;
+        if (!message.digests_size() && !message.store_replaced()) return false;
         if (message.store_replaced()) schedule_.request();
         record_divergence(states_.add_remote(from, message));
-        if (const Result<void> agreement = results_.add_remote(from, message); !agreement)
-            driver_.set_result_mismatch(agreement.error());
         return true;
     }
     // Returns whether the digest has revealed a divergence.
@@ -60,18 +59,11 @@ class Comparisons {
         const auto [version, is_common] = driver_.digest_version();
         return record_divergence(states_.add_local(index, digest, version, is_common));
     }
-    void add_results_digest(Index index, uint64_t digest) {
-        const Result<void> agreement = results_.add_local(index, digest);
-        driver_.set_result_mismatch(agreement ? "" : agreement.error());
-    }
     void record_duration(int64_t us) { schedule_.record_duration(ports_.clock.raw_us(), us); }
-    // Discards the digests of the results that the previous process has produced.
-    void handle_attach() { results_.clear_local(); }
     void handle_store_replaced() {
         schedule_.request();
         states_.announce_store_replaced();
         states_.clear_local();
-        results_.clear_local();
         ports_.ledger.record_divergence("");
         ports_.ledger.record_invalid_from(Index());
     }
@@ -104,8 +96,7 @@ class Comparisons {
     ApplicationDriver& driver_;
     const Ports ports_;
     const Core& core_;
-    // The digests of the state, and those of an attached application's write results.
-    Digests states_, results_;
+    Digests states_;
     ComparisonSchedule schedule_;
     bool has_logged_mismatch_ = false;
 };

@@ -12,10 +12,9 @@
 namespace assent {
 
 void Digests::append_digest(pb::Forwarded& forwarded, Index index, const Digest& digest) const {
-    pb::StateDigest& sent = span_ ? *forwarded.add_result_digests() : *forwarded.add_digests();
+    pb::StateDigest& sent = *forwarded.add_digests();
     sent.set_index(index.value);
     sent.set_value(digest.value);
-    sent.set_span(span_);
     sent.set_history_digest(digest.history_digest);
     sent.set_version(digest.version);
     sent.set_is_common(digest.is_common);
@@ -45,9 +44,7 @@ Result<void> Digests::add_remote(NodeId from, const pb::Forwarded& forwarded) {
     if (from == self_) return {};
     Result<void> agreement;
     if (forwarded.store_replaced()) digests_by_node_.erase(from);
-    for (const pb::StateDigest& digest : span_ ? forwarded.result_digests() : forwarded.digests()) {
-        // A different span means that the sender uses a different digest interval.
-        if (digest.span() != span_) continue;
+    for (const pb::StateDigest& digest : forwarded.digests()) {
         store(from, Index(digest.index()),
               {digest.value(), digest.history_digest(), digest.version(), digest.comparison_id(),
                digest.is_common()});
@@ -129,9 +126,9 @@ Result<void> Digests::check_divergence(Index index) const {
     };
     if (!is_majority(core_.config(), is_witness)) return {};
     // This text is stored on disk by ports::Ledger::record_divergence().
-    return Error{fmt::format("at index {}, the digest of its {} is {}, but a majority reports {}",
-                             index.value, span_ == 0 ? "state" : "recent write results",
-                             format_hex(*own), format_hex(*majority))};
+    return Error{
+        fmt::format("at index {}, the digest of its state is {}, but a majority reports {}",
+                    index.value, format_hex(*own), format_hex(*majority))};
 }
 
 std::optional<Digests::Comparison> Digests::compare_newest(NodeId node) const {
@@ -144,9 +141,10 @@ std::optional<Digests::Comparison> Digests::compare_newest(NodeId node) const {
     return {};
 }
 
-bool Digests::agrees_with(NodeId node) const {
+std::optional<Index> Digests::find_agreement(NodeId node) const {
     const auto newest = compare_newest(node);
-    return cluster_ == core_.cluster() && newest && newest->is_equal;
+    if (cluster_ != core_.cluster() || !newest || !newest->is_equal) return {};
+    return newest->index;
 }
 
 std::optional<Mismatch> Digests::mismatch() const {

@@ -28,10 +28,8 @@ class Digests {
     // The number of recent digests that are kept for each node.
     static constexpr size_t kMaxDigestsPerNode = 64;
 
-    // If `span` is 0, the digests cover the application's state. Otherwise each digest covers the
-    // write results of `span` entries.
-    Digests(uint64_t span, std::string group, NodeId self, ports::Peers& peers, const Core& core)
-        : span_(span), group_(std::move(group)), self_(self), peers_(peers), core_(core) {}
+    Digests(std::string group, NodeId self, ports::Peers& peers, const Core& core)
+        : group_(std::move(group)), self_(self), peers_(peers), core_(core) {}
 
     // Assigns the later local digests at `index` to the comparison with the given ID.
     void begin_comparison(Index index, uint64_t id);
@@ -52,8 +50,8 @@ class Digests {
     // Returns the connected nodes whose newest comparable digest differs from this node's, provided
     // that no digest has a majority. Returns nothing if there are no such nodes.
     std::optional<Mismatch> mismatch() const;
-    // Returns whether `node` has a comparable digest, and the newest one equals this node's.
-    bool agrees_with(NodeId node) const;
+    // Returns the index of the newest comparable digest of `node` if it equals this node's.
+    std::optional<Index> find_agreement(NodeId node) const;
 
   private:
     struct Digest {
@@ -82,7 +80,6 @@ class Digests {
     std::optional<uint64_t> find_vote(NodeId node, Index index) const;
     std::optional<uint64_t> majority_value(Index index) const;
 
-    const uint64_t span_;
     const std::string group_;
     const NodeId self_;
     ports::Peers& peers_;

@@ -19,12 +19,14 @@ constexpr size_t kMaxQueuedBytesForNotice = 1 << 20;
 
 Requests::Explanation Requests::explain_timeout(const PendingRequest& pending,
                                                 bool has_no_effect) const {
-    if (!pending.request.has_read() && pending.index)
+    if (!pending.request.has_read() && pending.index) {
+        if (auto missing = explain_missing_agreement(pending)) return std::move(*missing);
         return {pb::UNKNOWN, ASSENT_CAUSE_RESULT_UNAVAILABLE,
                 fmt::format("the write is confirmed at index {}, but the application of {:node} "
                             "has not returned its result: query it with 'assentctl debug outcome'",
                             pending.index, options_.self),
                 pending.index};
+    }
     if (pending.stage == Stage::applying || pending.stage == Stage::application ||
         pending.stage == Stage::awaiting_index || pending.result_node)
         return explain_wait_for_application(pending);
@@ -116,7 +118,10 @@ void Requests::send_wait_notice(PendingRequest& pending) {
     notice.set_cause(explanation.cause);
     notice.set_reason(explanation.reason);
     notice.set_index(explanation.confirmed_index.value);
-    notice.set_no_result(bool(explanation.confirmed_index));
+    notice.set_no_result(explanation.confirmed_index && explanation.code != pb::NOT_ACKNOWLEDGED);
+    for (const pb::Receipt& receipt : explanation.receipts) {
+        if (receipt.is_missing()) *notice.add_receipts() = receipt;
+    }
     const Origin& origin = pending.origin;
     if (origin.kind == Origin::Kind::peer) {
         pb::Forwarded forwarded = make_reply_envelope(origin);
@@ -133,7 +138,11 @@ void Requests::relay_wait_notice(PendingRequest& pending, const pb::Forwarded& f
         return;
     if (!is_valid_wait_notice(notice, pending.request)) return;
     pending.peer_explanation = std::make_unique<Explanation>(
-        Explanation{notice.code(), notice.cause(), notice.reason(), Index(notice.index())});
+        Explanation{notice.code(),
+                    notice.cause(),
+                    notice.reason(),
+                    Index(notice.index()),
+                    {notice.receipts().begin(), notice.receipts().end()}});
     send_wait_notice(pending);
 }
 

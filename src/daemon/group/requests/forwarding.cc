@@ -159,6 +159,7 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
     if (is_barrier(pending.request) && reply.code() == pb::DONE)
         return start_barrier(pending, std::make_shared<pb::HistoryPoint>(reply.point()));
     if (reply.no_result()) {
+        pending.is_agreed = true;
         pending.index = Index(reply.index());
         if (reply.epoch()) pending.epoch = Epoch(reply.epoch());
         return request_result_from_next_node(pending);
@@ -168,14 +169,13 @@ void Requests::on_peer_reply(NodeId from, const pb::Forwarded& forwarded) {
         return request_result_from_next_node(pending);
     if (pending.result_node) reply.set_epoch(pending.epoch.value);
     reply.set_id(pending.request.id());
-    update_statistics(pending, reply.code());
-    const auto dropped = drop(pending);
-    deliver(pending.origin, reply);
+    finish_after_own_application(pending, std::move(reply));
 }
 
 // An application keeps only its most recent results, and may have lost them in a restart. The node
 // that received the request from the client therefore asks each online node once for the result.
 void Requests::request_result_from_next_node(PendingRequest& pending) {
+    if (!pending.is_agreed) return void(review_agreement(pending));
     std::vector<NodeId> nodes;
     if (pending.origin.kind == Origin::Kind::client) nodes = core_.online_nodes();
     std::sort(nodes.begin(), nodes.end());
@@ -235,8 +235,9 @@ void Requests::reply_to_peer(const Origin& to, const pb::Reply& reply) {
     // The send queue has no room for a reply of this size, so send the reply without its result.
     pb::Reply short_reply = reply;
     short_reply.clear_result();
+    short_reply.clear_receipts();
     if (reply.index() != 0 && reply.sequence() != 0) {
-        short_reply.set_no_result(true);
+        short_reply.set_no_result(reply.code() != pb::NOT_ACKNOWLEDGED);
     } else {
         short_reply.set_code(pb::BUSY);
         short_reply.set_cause(ASSENT_CAUSE_OVERLOADED);

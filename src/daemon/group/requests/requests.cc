@@ -23,6 +23,9 @@ constexpr size_t kMaxStaleIndexEntries = 1'024;
 // A read is sent to at most this many masters, because the read itself might be making their hosts
 // fail.
 constexpr unsigned kMaxMastersPerRead = 3;
+constexpr const char* kOutvotedRefusal =
+    "this node's application has returned another result than the majority. Read from another "
+    "node, and see 'assentctl status'";
 
 }  // namespace
 
@@ -144,7 +147,6 @@ void Requests::start_barrier(PendingRequest& pending, const BarrierPoint& point)
     pending.barrier_point = point;
     const Index index(point->index());
     if (pending.origin.kind != Origin::Kind::peer) return await_index(pending, index);
-    if (std::exchange(announced_read_index_, index) != index) core_.post(event::AnnounceConfirm{});
     finish(pending, pb::DONE, "");
 }
 
@@ -157,7 +159,8 @@ void Requests::await_index(PendingRequest& pending, Index index) {
 }
 
 void Requests::run_local_read(PendingRequest& pending, Index after) {
-    const Result<void> valid = driver_.check_state();
+    const Result<void> valid =
+        pending.barrier_point && is_outvoted() ? Error{kOutvotedRefusal} : driver_.check_state();
     const bool can_use_master = pending.is_nearest || pending.is_follower_read();
     if (can_use_master && (!valid || !ledger_contains(core_, *pending.barrier_point)))
         return leave_read_to_master(pending);
@@ -525,10 +528,12 @@ void Requests::on_applied(Index upto, const std::vector<AppliedResult>& results)
         PendingRequest& pending = it->second;
         if (pending.stage == Stage::awaiting_index) {
             run_local_read(pending, upto);
+        } else if (pending.stage == Stage::own_application) {
+            finish(pending, *pending.held_reply);
         } else if (pending.stage == Stage::applying) {
             while (result != results.end() && result->index < index) ++result;
             if (result != results.end() && result->index == index && !result->is_lost) {
-                finish(pending, pb::DONE, "", result->result);
+                handle_own_result(pending, result->result);
             } else {
                 // The result is either empty or was lost in a crash. Only the driver knows which.
                 pending.stage = Stage::application;
@@ -546,16 +551,17 @@ void Requests::on_application_response(uint64_t key, const Result<std::string>& 
     PendingRequest& pending = it->second;
     if (pending.request.has_read()) {
         pending.index = applied;
-        if (response) {
+        if (is_outvoted() && (pending.is_nearest || is_read_for_master(pending.request))) {
+            fail(pending, pb::BUSY, ASSENT_CAUSE_REPLICA_NOT_CURRENT, kOutvotedRefusal);
+        } else if (response) {
             finish(pending, pb::DONE, "", *response);
         } else {
             fail(pending, pb::BAD_REQUEST, ASSENT_CAUSE_QUERY_REFUSED, response.error());
         }
     } else if (is_skipped(core_, {pending.index})) {
-        fail(pending, pb::CANCELLED, ASSENT_CAUSE_WRITE_SKIPPED,
-             "the write was confirmed, but an operator has skipped it");
+        fail_skipped_write(pending);
     } else if (response) {
-        finish(pending, pb::DONE, "", *response);
+        handle_own_result(pending, *response);
         admit_throttled();
     } else {
         request_result_from_next_node(pending);
@@ -597,21 +603,31 @@ void Requests::update_statistics(const PendingRequest& pending, pb::Code code) {
         .add(now_us - pending.arrival_us, now_us);
 }
 
-void Requests::finish(PendingRequest& pending, pb::Code code, const std::string& reason,
-                      const std::string& result, uint32_t cause) {
-    const auto dropped = drop(pending);
+pb::Reply Requests::make_final_reply(const PendingRequest& pending, pb::Code code,
+                                     const std::string& reason, uint32_t cause) const {
     pb::Reply message = make_reply(pending.request, code, reason, cause);
     message.set_index(pending.index.value);
     message.set_epoch(pending.epoch.value);
-    if (!result.empty()) message.set_result(result);
     message.set_client_id_expired(pending.client_id_expired);
     message.set_no_result(pending.is_result_unknown);
     if (pending.barrier_point && !pending.is_follower_read())
         *message.mutable_point() = *pending.barrier_point;
     if (pending.request.read().wants_point() && code == pb::DONE)
         *message.mutable_point() = with_cluster_id(core_, history_point(core_, pending.index));
-    update_statistics(pending, code);
-    deliver(pending.origin, message);
+    return message;
+}
+
+void Requests::finish(PendingRequest& pending, const pb::Reply& reply) {
+    const auto dropped = drop(pending);
+    update_statistics(pending, reply.code());
+    deliver(pending.origin, reply);
+}
+
+void Requests::finish(PendingRequest& pending, pb::Code code, const std::string& reason,
+                      const std::string& result, uint32_t cause) {
+    pb::Reply reply = make_final_reply(pending, code, reason, cause);
+    if (!result.empty()) reply.set_result(result);
+    finish(pending, reply);
 }
 
 // ---- Timeouts and retries
@@ -631,6 +647,8 @@ void Requests::expire(PendingRequest& pending) {
         case Stage::application:
         case Stage::peer:
         case Stage::read_index:
+        case Stage::agreement:
+        case Stage::own_application:
         case Stage::applying: fail_expired(pending, false); return;
     }
 }
@@ -638,6 +656,8 @@ void Requests::expire(PendingRequest& pending) {
 void Requests::fail_expired(PendingRequest& pending, bool has_no_effect) {
     const Explanation explanation = explain_timeout(pending, has_no_effect);
     if (pending.stage == Stage::application) driver_.forget(pending.token());
+    if (explanation.code == pb::NOT_ACKNOWLEDGED)
+        return fail_without_agreement(pending, explanation);
     if (explanation.confirmed_index) {
         pending.index = explanation.confirmed_index;
         pending.is_result_unknown = true;
@@ -737,6 +757,8 @@ void Requests::fail_exhausted_read(PendingRequest& pending) {
 // A request that can still be refused expires early, because only a reply that arrives in time
 // shows the client that the request had no effect.
 int64_t Requests::expiry_us_of(const PendingRequest& pending) {
+    // Likewise, only the reply has the result of a write that too few applications have applied.
+    if (pending.stage == Stage::agreement) return pending.deadline_us - kTickUs;
     const bool can_be_refused =
         pending.stage == Stage::throttled ||
         (pending.stage == Stage::unrouted && !may_have_changed_group(pending));
@@ -750,6 +772,7 @@ void Requests::tick() {
     std::vector<uint64_t> expired;
     std::vector<uint64_t> unanswered;
     std::vector<uint64_t> unexplained;
+    std::vector<uint64_t> stranded;
     const NodeId master = core_.master();
     const bool should_use_master =
         master && master != options_.self && !core_.is_application_healthy();
@@ -760,8 +783,11 @@ void Requests::tick() {
         if (now_us >= expiry_us_of(pending)) {
             expired.push_back(key);
         } else if (overdue || (should_use_master && can_master_serve(pending)) ||
-                   is_stranded_nearest_read(pending) || is_stranded_renewal(pending)) {
+                   is_stranded_nearest_read(pending) || is_stranded_renewal(pending) ||
+                   is_agreed_without_own_result(pending, now_us)) {
             unanswered.push_back(key);
+        } else if (pending.stage == Stage::agreement && pending.request.has_write() && !master) {
+            stranded.push_back(key);
         } else if (is_wait_notice_due(pending, now_us)) {
             unexplained.push_back(key);
         }
@@ -773,6 +799,12 @@ void Requests::tick() {
         if (pending.stage == Stage::core) core_.post(event::AbandonRequest{pending.token()});
         handle_lost_reply(pending);
     });
+    for_each_pending(std::move(stranded),
+                     [this](PendingRequest& pending) { abandon_agreement(pending); });
+    // A report may have been lost if the oldest write has waited since the previous tick.
+    const Index oldest = awaiting_agreement_.empty() ? Index() : awaiting_agreement_.begin()->first;
+    if (std::exchange(oldest_awaited_index_, oldest) == oldest && oldest)
+        options_.agreement->request_reports(oldest);
     for_each_pending(std::move(expired), [this](PendingRequest& pending) { expire(pending); });
     std::erase_if(read_index_waiters_,
                   [this](uint64_t key) { return !find_read_index_waiter(key); });

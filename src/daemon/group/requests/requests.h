@@ -22,6 +22,7 @@
 #include "daemon/group/driver/application_driver.h"
 #include "daemon/group/ports.h"
 #include "daemon/group/requests/operator_requests.h"
+#include "daemon/group/results/agreement.h"
 #include "daemon/group/status/latencies.h"
 #include "proto/peer.pb.h"
 
@@ -65,6 +66,8 @@ struct RequestOptions {
     std::function<Reason()> explain_stopped_writes = [] { return Reason(); };
     // Returns whether the local store may answer in place of the master's.
     std::function<bool()> is_store_verified = [] { return true; };
+    // Decides when a confirmed write succeeds. If it is null, every confirmed write does.
+    Agreement* agreement = nullptr;
 };
 
 class Requests {
@@ -77,8 +80,8 @@ class Requests {
     void on_forwarded(NodeId from, const pb::Forwarded& forwarded);
     // Handles the core's response to a request.
     void on_core_response(const Response& response);
-    // Resumes the requests that are waiting for the entries up to `upto` to be applied. `results`
-    // contains the non-empty write results in index order.
+    // Resumes the requests that are waiting for the entries up to `upto` to be applied. See
+    // DriverCallbacks::on_applied().
     void on_applied(Index upto, const std::vector<AppliedResult>& results);
     // Handles the application's response to a query or a result lookup.
     void on_application_response(uint64_t key, const Result<std::string>& response, Index applied);
@@ -93,6 +96,8 @@ class Requests {
     void on_session_closed(uint64_t session);
     // Requests one read index for the reads of this batch. Called at the end of each batch.
     void flush();
+    // Replies to the writes on whose results the applications now agree. Called after each batch.
+    void review_agreements();
 
     // Handles deadlines and retries. Must be called every kTickUs while has_pending() is true.
     void tick();
@@ -112,14 +117,16 @@ class Requests {
 
   private:
     enum class Stage : uint8_t {
-        unrouted,        // waiting for a reachable master
-        throttled,       // queued on the master until less work is in flight
-        core,            // submitted to this node's core
-        peer,            // forwarded to another node
-        read_index,      // waiting for a read index that several reads share
-        applying,        // confirmed, and waiting to be applied
-        application,     // waiting for the response to a query or a result lookup
-        awaiting_index,  // a local read or barrier that waits for its index to be applied
+        unrouted,         // waiting for a reachable master
+        throttled,        // queued on the master until less work is in flight
+        core,             // submitted to this node's core
+        peer,             // forwarded to another node
+        read_index,       // waiting for a read index that several reads share
+        applying,         // confirmed, and waiting to be applied
+        application,      // waiting for the response to a query or a result lookup
+        agreement,        // confirmed, and waiting for the applications of other nodes
+        own_application,  // succeeded, but not yet applied by the process that has sent it
+        awaiting_index,   // a local read or barrier that waits for its index to be applied
     };
     using BarrierPoint = std::shared_ptr<const pb::HistoryPoint>;
     // Marks the key of a shared request for a read index. The other bits contain the key of the
@@ -132,6 +139,8 @@ class Requests {
         std::string reason;
         // The index of a confirmed write whose result is missing, or 0.
         Index confirmed_index{};
+        // With NOT_ACKNOWLEDGED, which applications have applied the write.
+        std::vector<pb::Receipt> receipts{};
     };
     struct PendingRequest {
         // The key in the table. It is also the request's token for the core and the driver.
@@ -158,6 +167,12 @@ class Requests {
         bool client_id_expired = false;
         // Whether the write is confirmed but its result is unknown.
         bool is_result_unknown = false;
+        // Whether the applications are known to agree on the result, and whether they have differed.
+        bool is_agreed = false, was_undecided = false;
+        // The result of the local application, once it is known.
+        std::optional<std::string> own_result;
+        // The reply that waits in Stage::own_application.
+        std::unique_ptr<pb::Reply> held_reply;
         // The last node that was asked for the missing result, or 0 if no node was asked.
         NodeId result_node;
         int64_t result_deadline_us = 0;
@@ -241,6 +256,9 @@ class Requests {
     // Removes a request from the table. The request remains valid while the result exists.
     RequestTable::node_type drop(PendingRequest& pending);
     void update_statistics(const PendingRequest& pending, pb::Code code);
+    pb::Reply make_final_reply(const PendingRequest& pending, pb::Code code,
+                               const std::string& reason, uint32_t cause = 0) const;
+    void finish(PendingRequest& pending, const pb::Reply& reply);
     void finish(PendingRequest& pending, pb::Code code, const std::string& reason,
                 const std::string& result = std::string(), uint32_t cause = 0);
     void fail(PendingRequest& pending, pb::Code code, uint32_t cause, const std::string& reason) {
@@ -249,6 +267,21 @@ class Requests {
     static int64_t expiry_us_of(const PendingRequest& pending);
     void expire(PendingRequest& pending);
     void fail_expired(PendingRequest& pending, bool has_no_effect);
+
+    // ---- agreed_replies.cc
+    void handle_own_result(PendingRequest& pending, std::string result);
+    bool review_agreement(PendingRequest& pending);
+    Agreement::Verdict assess(const PendingRequest& pending) const;
+    bool is_outvoted() const {
+        return options_.agreement && options_.agreement->disputes().is_outvoted();
+    }
+    bool is_agreed_without_own_result(const PendingRequest& pending, int64_t now_us) const;
+    void abandon_agreement(PendingRequest& pending);
+    // Returns the error of a confirmed write that lacks an application, or nothing if it lacks none.
+    std::optional<Explanation> explain_missing_agreement(const PendingRequest& pending) const;
+    void fail_without_agreement(PendingRequest& pending, const Explanation& explanation);
+    void fail_skipped_write(PendingRequest& pending);
+    void finish_after_own_application(PendingRequest& pending, pb::Reply&& reply);
 
     // ---- forwarding.cc
     bool send_to_peer(NodeId node, const pb::Forwarded& forwarded, bool urgent);
@@ -285,9 +318,12 @@ class Requests {
     uint64_t last_key_ = 0;
     // Caches the user key of the most recently used session.
     std::pair<uint64_t, uint64_t> cached_user_key_;
-    // The requests in Stage::applying and Stage::awaiting_index, keyed by the index that they are
-    // waiting for.
+    // The requests that wait until the local application has applied an index, by that index.
     std::multimap<Index, uint64_t> by_index_;
+    // The requests in Stage::agreement by their indexes. May contain the keys of other requests.
+    std::multimap<Index, uint64_t> awaiting_agreement_;
+    // The lowest of those indexes at the last tick.
+    Index oldest_awaited_index_;
     // The requests in Stage::unrouted. May contain the keys of completed requests.
     std::vector<uint64_t> parked_keys_;
     // The keys of the reads in Stage::read_index, in ascending order. May contain outdated keys.
@@ -299,8 +335,6 @@ class Requests {
         int64_t until_us = 0;
         Index index;
     } lag_;
-    // The latest read index whose announcement this node has requested as the master.
-    Index announced_read_index_;
     // The last relay that did not respond in time.
     NodeId unresponsive_relay_;
     // The writes in Stage::throttled, as pairs of client ID and key.

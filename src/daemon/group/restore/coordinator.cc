@@ -234,7 +234,8 @@ void Coordinator::bootstrap(const pb::RestoreRequest& request, const Assessment&
                                 .min_fencing_number = request.min_fencing_number(),
                                 .cluster = attempt_->survey.successor,
                                 .arbiter_key = assessment.arbiter_key,
-                                .member_table = table.SerializeAsString()});
+                                .member_table = table.SerializeAsString(),
+                                .application_version = point.application_version()});
 }
 
 // ---- The arbiters

@@ -30,10 +30,10 @@ bool GroupReporter::is_own_application_bottleneck(int64_t now_us) const {
     for (const auto& [node, times] : reports_.times)
         if (node != group_.options.node && times.write_cost_us > cost_us / kMinSlowdown)
             return false;
+    // The latency of writes does not show the backlog, because other nodes can supply the results.
+    const Latencies& own = group_.driver.latencies(now_us);
     const std::optional<Bottleneck> found =
-        timings_.bottleneck(group_.options.node, group_.core.config(),
-                            group_.requests.write_latencies(), group_.driver.latencies(now_us),
-                            now_us);
+        timings_.bottleneck(group_.options.node, group_.core.config(), own, own, now_us);
     return found && found->node == group_.options.node;
 }
 
@@ -71,7 +71,9 @@ status::Status GroupReporter::status() const {
     out.application.kind = status::parse_application_kind(group_.driver.kind());
     out.application.format = group_.driver.format();
     fill_application(out, local, group_.peer_snapshots.progress(), now_us);
-    if (const auto mismatch = group_.comparisons.mismatch()) fill_mismatch(out, *mismatch);
+    out.application.min_version = group_.driver.min_version();
+    if (const auto mismatch = find_mismatch()) fill_mismatch(out, *mismatch);
+    fill_stalled_applications(out, group_.agreement.list_stalled_nodes());
     if (const std::optional<LeaseUsage> usage = group_.driver.lease_usage()) {
         out.leases = usage->leases;
         out.claims = usage->claims;

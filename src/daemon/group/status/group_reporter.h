@@ -24,6 +24,7 @@ class GroupReporter {
         const ApplicationDriver& driver;
         const Requests& requests;
         const Comparisons& comparisons;
+        const Agreement& agreement;
         const PeerSnapshots& peer_snapshots;
         const Backlogs& backlogs;
         const restore::Cohort& cohort;
@@ -31,6 +32,12 @@ class GroupReporter {
 
     // The sources must outlive the reporter.
     explicit GroupReporter(const Sources& sources);
+
+    // Returns the nodes whose digests or results differ although none has a majority.
+    std::optional<Mismatch> find_mismatch() const {
+        return group_.comparisons.mismatch().or_else(
+            [this] { return group_.agreement.disputes().mismatch(); });
+    }
 
     // ---- Functions for the daemon
 

@@ -240,6 +240,20 @@ void fill_mismatch(status::Status& out, const Mismatch& mismatch) {
     });
 }
 
+void fill_stalled_applications(status::Status& out, const std::vector<NodeId>& nodes) {
+    for (status::Participant& voter : out.voters) {
+        if (voter.health == status::Health::healthy &&
+            std::ranges::contains(nodes, NodeId(voter.node)))
+            voter.health = status::Health::slow;
+    }
+    if (out.application.state != status::Health::healthy ||
+        !std::ranges::contains(nodes, NodeId(out.node)))
+        return;
+    out.application.state = status::Health::slow;
+    out.application.reason =
+        "the application is late in applying writes, so their replies do not wait for it";
+}
+
 void fill_ledger(status::Status& out, const ports::LedgerStats& ledger, Index first,
                  NodeId held_for) {
     out.index.first = first.value;
@@ -255,8 +269,8 @@ void fill_ledger(status::Status& out, const ports::LedgerStats& ledger, Index fi
 
 std::string describe_mismatch(const Mismatch& mismatch) {
     return fmt::format(
-        "the replicas have diverged: nodes {} report different digests of their contents at index "
-        "{}, and no digest has a majority. Decide which node has the correct data, run 'assentctl "
+        "the replicas have diverged: nodes {} report different digests or results at index "
+        "{}, and none has a majority. Decide which node has the correct data, run 'assentctl "
         "backup DIRECTORY' there, and pass that file to 'assentctl repair replica' on the other "
         "nodes",
         join_node_names(mismatch.nodes, ", "), mismatch.index);

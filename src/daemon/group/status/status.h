@@ -63,6 +63,8 @@ void fill_application(status::Status& out, const ApplicationStatus& local,
 void fill_mismatch(status::Status& out, const Mismatch& mismatch);
 // `first` is the ledger's first entry, and `held_for` is the node for which the ledger keeps extra
 // entries (see LedgerHolds). Each is 0 if there is none.
+// Shows the applications of these nodes as slow, unless they have a worse state.
+void fill_stalled_applications(status::Status& out, const std::vector<NodeId>& nodes);
 void fill_ledger(status::Status& out, const ports::LedgerStats& ledger, Index first,
                  NodeId held_for);
 

@@ -49,6 +49,8 @@ void PeerSnapshots::on_forwarded(NodeId from, const pb::Forwarded& forwarded) {
         // and is now sending a later state.
         if (incoming_->transfer_id && forwarded.transfer_id() != incoming_->transfer_id)
             return fail("the sender restarted the transfer");
+        if (const auto fits = driver_.check_snapshot_version(forwarded.snapshot_version()); !fits)
+            return refuse_newer_sender(fits.error());
         incoming_->transfer_id = forwarded.transfer_id();
         if (forwarded.is_responsive()) incoming_->sender_last_responsive_us = clock_.raw_us();
         handle_incoming(frame, forwarded);
@@ -146,6 +148,7 @@ void PeerSnapshots::send_to_receiver(const Receiver& receiver, const pb::ServerF
     pb::Forwarded forwarded =
         make_forwarded(group_, receiver.key, Incarnation(receiver.incarnation));
     forwarded.set_transfer_id(receiver.transfer_id);
+    forwarded.set_snapshot_version(driver_.snapshot_version());
     forwarded.set_digest(receiver.digest);
     forwarded.set_epoch_digest(receiver.epoch_digest);
     if (frame.has_snapshot_ack())
@@ -186,6 +189,7 @@ void PeerSnapshots::handle_restore_reply(const pb::Reply& reply) {
     send_to_sender(done);
     incoming_.reset();
     attempt_count_ = stalled_attempts_ = 0;
+    newer_senders_.clear();
     last_completed_us_ = clock_.raw_us();
 }
 
@@ -386,6 +390,21 @@ void PeerSnapshots::fail(const std::string& reason, int64_t pause_us) {
     incoming_.reset();
     next_attempt_us_ = clock_.raw_us() + pause_us;
     driver_.snapshots().handle_peer_closed(sender_);
+}
+
+// During an upgrade, another node may still run a version whose snapshot is usable.
+void PeerSnapshots::refuse_newer_sender(const std::string& reason) {
+    newer_senders_.insert(incoming_->from);
+    fail(reason, 0);
+    const auto may_help = [this](NodeId node) {
+        return is_in_view(node) && !newer_senders_.contains(node);
+    };
+    if (std::ranges::any_of(connected_nodes_, may_help)) {
+        next_attempt_us_ += kRetryDelayUs;
+        return;
+    }
+    newer_senders_.clear();
+    driver_.refuse_application(reason);
 }
 
 bool PeerSnapshots::is_sender_stalled(int64_t now_us) const {

@@ -12,6 +12,7 @@
 #include <deque>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -158,6 +159,7 @@ class PeerSnapshots {
     void send_ack();
     void try_install();
     bool is_from_other_history() const;
+    void refuse_newer_sender(const std::string& reason);
     bool is_sender_stalled(int64_t now_us) const;
     // Abandons the incoming transfer. The next attempt starts after `pause_us` and uses the next
     // node.
@@ -181,6 +183,8 @@ class PeerSnapshots {
     uint64_t last_key_ = 0;
     uint64_t last_transfer_id_ = incarnation_.value;
     size_t attempt_count_ = 0;
+    // The nodes whose applications have turned out to be newer than the local one.
+    std::set<NodeId> newer_senders_;
     // The number of attempts that failed because the sender's application produced no data.
     size_t stalled_attempts_ = 0;
     int64_t next_attempt_us_ = 0;

@@ -239,7 +239,7 @@ class Sqlite(Application):
     def put(self, host, key, value):
         sql = "CREATE TABLE IF NOT EXISTS map (key TEXT PRIMARY KEY, value TEXT);"
         sql += f" REPLACE INTO map VALUES ('{key}', '{value}')"
-        self._run_ctl(host, "debug", "write", input=sql)
+        self._run_ctl(host, "write", input=sql)
 
     def delete(self, host, key):
         sql = f"DELETE FROM map WHERE key = '{key}'"
@@ -250,7 +250,7 @@ class Sqlite(Application):
     def read(self, host, level):
         try:
             options = {"input": "SELECT * FROM map", "as_json": False}
-            rows = self._run_ctl(host, "debug", "read", "--level", level, **options).out.split()
+            rows = self._run_ctl(host, "read", "--level", level, **options).out.split()
             return dict(row.split("|") for row in rows)
         except RequestFailed as error:
             if "no such table" in str(error):
@@ -258,9 +258,7 @@ class Sqlite(Application):
             raise
 
     def take_fencing_number(self, host):
-        return int(
-            self._run_ctl(host, "debug", "write", input="SELECT 1", as_json=False).out.split()[-1]
-        )
+        return int(self._run_ctl(host, "write", input="SELECT 1", as_json=False).out.split()[-1])
 
 
 class Subscriber(Application):

@@ -354,10 +354,10 @@ TEST_F(CtlCommands, MoveMaster) {
 TEST_F(CtlCommands, OpaqueWriteAndRead) {
     input = "any bytes";
     daemon.queue_reply(pb::DONE, "", 12, "its result");
-    EXPECT_EQ(run({"debug", "write"}).out, "its result");
+    EXPECT_EQ(run({"write"}).out, "its result");
     EXPECT_EQ(daemon.requests.back().write().data(), input);
     daemon.queue_reply(pb::DONE, "", 12, "its answer");
-    EXPECT_EQ(run({"debug", "read"}).out, "its answer");
+    EXPECT_EQ(run({"read"}).out, "its answer");
     EXPECT_EQ(daemon.requests.back().read().query(), input);
 }
 

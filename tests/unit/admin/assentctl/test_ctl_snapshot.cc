@@ -64,7 +64,7 @@ TEST_F(SnapshotFile, ReadsBackWrittenSnapshot) {
 TEST_F(SnapshotFile, RefusesOtherFormatVersions) {
     write();
     std::string file = contents();
-    for (const uint32_t version : {kSnapshotVersion - 1, kSnapshotVersion + 1}) {
+    for (const uint32_t version : {kUnversionedSnapshotVersion - 1, kSnapshotVersion + 1}) {
         file[8] = char(version);
         EXPECT_NE(error_of(file).find(fmt::format("has format {}, which", version)),
                   std::string::npos);

@@ -172,7 +172,8 @@ std::vector<Message> every_message() {
                 pair},
         Entries{
             Epoch(5), 77, position, {}, Position{Epoch(5), Index(99)}, pair, compaction_point()},
-        ReadRound{Epoch(5), 6}};
+        ReadRound{Epoch(5), 6},
+        Announce{Epoch(5), {Index(6), Index(7)}}};
 }
 
 TEST(CompactionPointCodec, RejectsInconsistentCompactionPoints) {

@@ -94,9 +94,7 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public Driver
     // The applied index of each query response, by token.
     std::map<uint64_t, Index> response_indexes_;
     bool healthy_ = true;
-    std::vector<bool> waiting_readers_;
     std::map<uint64_t, uint64_t> digests_;  // by index
-    std::map<uint64_t, uint64_t> results_digests_;
     int replaced_ = 0;
     std::vector<pb::ServerFrame> to_client_;
     std::vector<pb::Reply> replies_;
@@ -123,9 +121,6 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public Driver
     }
     void on_query_interrupted(Token token) override { responses_[token.value] = "interrupted"; }
     void on_digest(Index index, uint64_t value) override { digests_[index.value] = value; }
-    void on_results_digest(Index index, uint64_t value) override {
-        results_digests_[index.value] = value;
-    }
     void on_store_replaced() override { ++replaced_; }
     using FakeEnvironment::send;
     void reply(uint64_t, const pb::Reply& r) override { replies_.push_back(r); }
@@ -154,8 +149,6 @@ class AttachedTest : public testing::Test, public FakeEnvironment, public Driver
             applied_ = n->applied;
         } else if (const auto* h = std::get_if<event::ApplicationStateChanged>(&e)) {
             healthy_ = can_accept_writes(h->state);
-        } else if (const auto* readers = std::get_if<event::WaitingReaders>(&e)) {
-            waiting_readers_.push_back(readers->are_present);
         }
     }
     static pb::Attach store(uint64_t applied, const ClusterId& cluster = {1, 2}) {

@@ -218,7 +218,6 @@ struct NullDriverEnvironment {
         void on_applied(Index, const std::vector<AppliedResult>&) override {}
         void on_query_response(Token, const Result<std::string>&, Index) override {}
         void on_digest(Index, uint64_t) override {}
-        void on_results_digest(Index, uint64_t) override {}
         void on_store_replaced() override {}
     } unused;
 };
@@ -232,7 +231,6 @@ class NullDriver : private NullDriverEnvironment, public ApplicationDriver {
     ApplicationTraits traits() const override { return application_traits; }
     Result<WriteTraits> inspect_write(std::string_view) const override { return WriteTraits(); }
     void on_decided(Index) override {}
-    void note_subscribers(bool) override {}
     void query(Token, Index, const std::string&, uint64_t) override {}
     void look_up_result(Token, Index) override {}
     void forget(Token) override {}

@@ -14,6 +14,7 @@ EXTRA_tests_unit_daemon_group_test_attached_SOURCES = \
 	tests/unit/daemon/group/test_attached.cc \
 	tests/unit/daemon/group/test_attached_checkpoints.cc \
 	tests/unit/daemon/group/test_attached_digests.cc \
+	tests/unit/daemon/group/test_attached_results.cc \
 	tests/unit/daemon/group/test_attached_snapshots.cc \
 	tests/unit/daemon/group/test_persist_hold.cc \
 	tests/unit/daemon/group/test_attached_faults.cc
@@ -41,6 +42,7 @@ EXTRA_tests_unit_daemon_group_test_verdicts_SOURCES = \
 	tests/unit/daemon/group/peer_snapshots_support.h \
 	tests/unit/common/base/run_loop.h \
 	tests/unit/daemon/group/fake_environment.h \
+	tests/unit/daemon/group/test_agreement.cc \
 	tests/unit/daemon/group/test_built_in.cc \
 	tests/unit/daemon/group/test_digests.cc \
 	tests/unit/daemon/group/test_feed.cc \

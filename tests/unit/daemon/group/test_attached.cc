@@ -27,28 +27,6 @@ TEST_F(AttachedTest, WriteIsPreparedAcceptedConfirmedAndApplied) {
     EXPECT_EQ(driver_->status().durable.value, 1u);
 }
 
-TEST_F(AttachedTest, ConfirmationsAreUrgentWhileNodeHasClients) {
-    attach(0);
-    driver_->note_request();
-    driver_->tick(now_us += 20'000'000);
-    driver_->note_request();
-    driver_->tick(now_us += 20'000'000);
-    EXPECT_EQ(waiting_readers_, (std::vector{true}));
-    driver_->tick(now_us += 20'000'000);
-    EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
-}
-
-TEST_F(AttachedTest, OneRequestDoesNotKeepConfirmationsOfBusyGroupUrgent) {
-    attach(0);
-    driver_->note_request();
-    for (uint64_t index = 1; index <= 500; ++index) append(write_at(index));
-    decide(500);
-    driver_->tick(now_us += 500'000);
-    EXPECT_EQ(waiting_readers_, (std::vector{true}));
-    driver_->tick(now_us += 500'000);
-    EXPECT_EQ(waiting_readers_, (std::vector{true, false}));
-}
-
 TEST_F(AttachedTest, RunEndsAtNewEpochAtSizeLimitAndAtJumpOfFencingNumbers) {
     pb::Attach request = store(0);
     request.set_keeps_prepares(true);

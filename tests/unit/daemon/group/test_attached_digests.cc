@@ -116,51 +116,5 @@ TEST_F(AttachedDigestTest, DivergedApplicationMayReattachOnlyWithEmptyStore) {
     EXPECT_NE(driver_->status().state, AppState::diverged);
 }
 
-// Equal results give equal digests regardless of batching. An unknown result prevents the digest.
-TEST_F(AttachedDigestTest, ResultsDigestDependsOnlyOnResults) {
-    FakeApplication& app = attach(0);
-    decide(4);
-    send_applied(app, 1, 1, "one");
-    EXPECT_TRUE(results_digests_.empty());
-    send_applied(app, 2, 2, "two");
-    ASSERT_EQ(results_digests_.count(2), 1u);
-    send_applied(app, 4, 4, "four");
-    ASSERT_EQ(results_digests_.count(4), 1u);
-    const auto first = std::exchange(results_digests_, {});
-
-    // Repeat the same writes, as another node would.
-    environment_.delivered.confirm = Index();
-    open();
-    FakeApplication& other = attach(0);
-    decide(4);
-    send_applied(other, 1, 1, "one");
-    send_applied(other, 2, 2, "2");
-    send_applied(other, 4, 4, "four");
-    EXPECT_NE(results_digests_.at(2), first.at(2));
-    EXPECT_EQ(results_digests_.at(4), first.at(4));
-}
-
-TEST_F(AttachedDigestTest, NoResultsDigestForUnreportedResults) {
-    FakeApplication& app = attach(1);
-    decide(4);
-    send_applied(app, 2, 2, "two");
-    EXPECT_TRUE(results_digests_.empty()) << "the results of the previous process are unknown";
-    send_applied(app, 4, 4, "four");
-    EXPECT_EQ(results_digests_.count(4), 1u);
-}
-
-TEST_F(AttachedDigestTest, ReportsDifferingResultsInStatus) {
-    FakeApplication& app = attach(0);
-    decide(4);
-    driver_->set_result_mismatch("one is not two");
-    EXPECT_EQ(driver_->status().state, AppState::healthy);
-    EXPECT_NE(driver_->status().reason.find("one is not two"), std::string::npos)
-        << driver_->status().reason;
-    driver_->handle_session_closed(app.session);
-    attach(0, 102);
-    EXPECT_EQ(driver_->status().reason.find("one is not two"), std::string::npos)
-        << "the condition can be cleared";
-}
-
 }  // namespace
 }  // namespace assent::test

@@ -143,7 +143,6 @@ class BuiltInDriverTest : public testing::Test, public FakeEnvironment, public D
         return f;
     }
     void on_digest(Index index, uint64_t digest) override { digests_[index.value] = digest; }
-    void on_results_digest(Index, uint64_t) override {}
     void on_store_replaced() override {}
     void TearDown() override { seen_.gate(true); }
 

@@ -12,7 +12,7 @@ class DigestsTest : public testing::Test {
   protected:
     struct Played : test::FakeEnvironment {
         Played(DigestsTest& test, uint32_t node)
-            : test(test), node(node), digests(0, "jobs", NodeId(node), *this, *this) {}
+            : test(test), node(node), digests("jobs", NodeId(node), *this, *this) {}
         bool forward(NodeId to, std::string bytes) override {
             pb::Forwarded forwarded;
             EXPECT_TRUE(forwarded.ParseFromString(bytes));

@@ -272,14 +272,6 @@ TEST_F(FollowerReadTest, MovesToTheNextMaster) {
     EXPECT_EQ(sent_.back().to, NodeId(3));
 }
 
-TEST_F(RequestsTest, MasterAnnouncesEachReadIndexOnce) {
-    for (const uint64_t index : {10, 10, 11}) {
-        submit_from(NodeId(2), 9, read_request(pb::LEVEL_BARRIER));
-        answer(last_event<event::Read>().token, ResponseKind::read_ready, Index(index));
-    }
-    EXPECT_EQ(count<event::AnnounceConfirm>(), 2u);
-}
-
 TEST_F(RequestsTest, ReadSurvivesTemporaryLossOfMaster) {
     master_ = NodeId(2);
     request(read_request(pb::LEVEL_LINEARIZABLE));

@@ -1,7 +1,7 @@
 """The calls in the table of the tutorial for applications with their own storage."""
 import asyncio
 
-from assent import Client
+from assent import Client, Error
 
 
 async def main() -> None:
@@ -12,7 +12,10 @@ async def main() -> None:
             await client.read(),
         ):
             print(reply.ok, reply.data.decode())
-        reply = await client.write(b"-8")
+        try:
+            reply = await client.write(b"-8")
+        except Error as error:
+            reply = error.reply
         print(reply.ok, reply.outcome.name, reply.reason)
 
 
