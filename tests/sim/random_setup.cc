@@ -88,6 +88,8 @@ Setup random_setup(const RunOptions& options, Random& random) {
         setup.transport.max_tcp_batch_bytes = setup.options.fetch_bytes = 1 << 20;
         setup.options.max_unapplied_bytes = setup.options.max_unsynced_bytes = 64 << 20;
     }
+    // These numbers are unused. They keep the setups of the seeds in mutant-seeds unchanged.
+    if (random.one_in(8)) choose<int64_t>(random, {0, 0});
     if (options.arbiters) {
         setup.nodes =
             options.nodes ? options.nodes : choose<uint32_t>(random, {2, 2, 2, 2, 3, 4, 5});
