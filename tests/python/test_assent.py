@@ -425,7 +425,8 @@ class TestApplication(unittest.TestCase):
                 app.synced(4, 3)
                 await peer.receive_application()
                 peer.confirm(5, b"good")
-                self.assertEqual(parse((await peer.receive_application())[3][0]), {1: [5], 2: [3]})
+                applied = parse((await peer.receive_application())[3][0])
+                self.assertEqual(applied, {1: [5], 2: [3], 5: [message(_1=5)]})
 
     @async_test
     async def test_synced(self) -> None:
