@@ -155,7 +155,8 @@ everything: all $(TESTS)
 
 # The programs that ./demo runs.
 demo-programs: src/admin/assentctl/assentctl src/daemon/assentd/assentd \
-	examples/allocator/allocator src/admin/try/assent-try src/admin/try/try-loopback.la
+	examples/allocator/allocator src/admin/try/assent-try src/admin/try/try-loopback.la \
+	src/client/sqlite/libassent-sqlite.la
 .PHONY: demo-programs
 
 # `make print-NAME` prints a variable, for scripts.

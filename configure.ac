@@ -114,8 +114,7 @@ ASSENT_HEADER([nlohmann/json.hpp], [nlohmann-json3-dev])
 AS_IF([test "x$enable_machine" != xno],
     [ASSENT_HEADER([msgpack/version.hpp], [libmsgpack-cxx-dev])])
 ASSENT_HEADER([xxhash.h], [libxxhash-dev])
-AS_IF([test "x$enable_tests" = xyes],
-    [ASSENT_PKG([SQLITE], [sqlite3], [libsqlite3-dev])])
+ASSENT_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])
 AS_IF([test "x$with_rocksdb" != xno], [
     ASSENT_PKG([ROCKSDB], [rocksdb >= 7.8], [librocksdb-dev])
     AC_DEFINE([ASSENT_WITH_ROCKSDB], [1], [The kv application is built in.])
@@ -245,7 +244,8 @@ AS_IF([test -n "$DOXYGEN" && test -n "$DOXYGEN2MAN"],
     [assent_api_pages="no (install doxygen and doxygen2man to build them)"])
 AM_CONDITIONAL([WITH_API_PAGES], [test "x$assent_api_pages" = xyes])
 
-AC_CONFIG_FILES([Makefile src/client/cpg/libassent-cpg.pc src/client/libassent/libassent.pc])
+AC_CONFIG_FILES([Makefile src/client/cpg/libassent-cpg.pc src/client/libassent/libassent.pc
+    src/client/sqlite/libassent-sqlite.pc])
 AC_OUTPUT
 
 AS_IF([test "x$enable_debug" = xyes],

@@ -39,6 +39,8 @@ nav:
   - Installation: how-to/install.md
   - Your application keeps the data:
       - Tutorial: tutorials/own-storage.md
+      - reference/storage.md
+      - how-to/use-the-callbacks.md
   - assent keeps the data:
       - Tutorial: tutorials/developer.md
       - explanation/state-machines.md

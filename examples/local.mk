@@ -2,6 +2,9 @@
 # sources are installed.
 examplesdir = $(docdir)/examples
 dist_examples_DATA = examples/jobbus.c examples/notes.c examples/sqlite.c
+storage_exampledir = $(examplesdir)/storage
+dist_storage_example_DATA = examples/storage/jobs.cc examples/storage/jobs.py \
+	examples/storage/settings.py
 if WITH_MACHINE
 dist_examples_DATA += examples/CMakeLists.txt examples/accounts.cc examples/jobqueue.cc
 allocator_exampledir = $(examplesdir)/allocator
@@ -34,7 +37,10 @@ examples_store_service_CFLAGS = $(example_cflags)
 examples_store_service_LDADD = src/client/libassent/libassent.la
 examples_sqlite_SOURCES = examples/sqlite.c
 examples_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
-examples_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)
+examples_sqlite_LDADD = $(sqlite_libraries)
+noinst_PROGRAMS += examples/storage/jobs
+examples_storage_jobs_SOURCES = examples/storage/jobs.cc
+examples_storage_jobs_LDADD = $(sqlite_libraries)
 examples_jobbus_SOURCES = examples/jobbus.c
 examples_jobbus_CFLAGS = $(example_cflags) $(CPG_CFLAGS)
 examples_jobbus_LDADD = $(CPG_LIBS)

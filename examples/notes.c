@@ -1,4 +1,4 @@
-/* notes FILE GROUP SOCKET: a replicated map with its own storage, which own-storage.md explains.
+/* notes FILE GROUP SOCKET: a replicated map with its own storage, on the low-level callbacks.
  * The input line KEY=VALUE stores a note, and the line KEY reads one. */
 #include <assent/assent.h>
 #include <err.h>

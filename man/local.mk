@@ -26,7 +26,7 @@ dist_man_MANS += \
 EXTRA_DIST += man/generate-api-pages
 CLEANFILES += man/api-pages.stamp man/assent_*.3
 api_headers = $(top_srcdir)/include/assent/assent.h $(top_srcdir)/include/assent/machine.h \
-	$(top_srcdir)/include/assent/runtime.h
+	$(top_srcdir)/include/assent/runtime.h $(top_srcdir)/include/assent/storage.h
 api_functions = $(shell $(SED) -n 's/^\(assent_[a-z_]*\)@.*/\1/p' $(top_srcdir)/tests/abi/symbols)
 api_pages = $(api_functions:%=man/%.3)
 EXTRA_DIST += tests/abi/symbols

@@ -1,6 +1,8 @@
 # The Python bindings, which load the C library.
 assentpackagedir = $(assentpythondir)/assent
 dist_assentpackage_DATA = bindings/python/assent/_store.py bindings/python/assent/asyncio.py \
+	bindings/python/assent/_sqlite.py bindings/python/assent/_storage.py \
+	bindings/python/assent/_trial.py bindings/python/assent/_verify.py \
 	bindings/python/assent/py.typed
 EXTRA_DIST += bindings/python/assent/__init__.py
 if WITH_MACHINE

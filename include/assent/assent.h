@@ -234,6 +234,7 @@ typedef enum { ASSENT_MODEL_V1 = 1 } assent_model_t;
 /** The flags of assent_model_v1_data_t. runtime.h uses the missing bits. */
 enum assent_model_flag {
     ASSENT_FAIL_FAST = 1,
+    ASSENT_LATE_DIGESTS = 2,
     ASSENT_STAMP_WRITES = 4,
     ASSENT_USE_DISK_RESERVE = 16,
     ASSENT_IDENTIFY_CALLER = 32,
@@ -436,6 +437,7 @@ cs_error_t assent_initialize(assent_handle_t* handle, const char* address, const
  * - `ASSENT_FAIL_FAST`: if there is no master, no majority or no daemon, requests fail immediately
  *   with `ASSENT_NOT_DONE` (code 114, 106 or 69) instead of waiting for their timeout. If there are
  *   several addresses, a request fails only after all of them have been tried.
+ * - `ASSENT_LATE_DIGESTS`: the application may call assent_digest() after later writes.
  * - `ASSENT_STAMP_WRITES`: the master adds its time, the sender's node and the version of the
  *   applications to each write of this handle.
  * - `ASSENT_IDENTIFY_CALLER`: the application learns who has sent the stamped writes of this
@@ -730,7 +732,9 @@ const char* assent_version(void);
  *   `reply->error` is `CS_OK` if it has succeeded. It is `CS_ERR_TIMEOUT` (code 113) if too few
  *   applications have applied it in time, or if no majority agrees on the result, which has the
  *   cause `ASSENT_CAUSE_RESULTS_DIFFER`. `reply->receipts` then shows the missing nodes. It is
- *   `CS_ERR_NOT_EXIST` if the result is not known. In that case, read the state if you need it.
+ *   `CS_ERR_NOT_EXIST` if the result is not known. In that case, read the state if you need it. It
+ *   is `CS_ERR_FAILED_OPERATION` (code 108) if a storage has refused the write, which has then
+ *   changed nothing; see assent_storage_run().
  * - `ASSENT_CANCELLED`: the write will never take effect, because it was not accepted by a majority
  *   of the applications. The error is `CS_ERR_FAILED_OPERATION` (code 109), and `reply->reason`
  *   contains the reason that the applications gave.
@@ -1982,7 +1986,7 @@ cs_error_t assent_locks_each(const assent_reply_t* reply,
  *
  * Attaches the program as the application of the handle's group. It stays attached until you call
  * assent_application_detach() or assent_finalize(). The group must be configured with
- * `application: attached`.
+ * `application: attached`. This is the low-level interface; assent_storage_run() needs less code.
  *
  * `applied` is the index up to which your store is durable, or 0 if the store is empty. `cluster`
  * is the cluster ID that the `attached` callback reported when the store was created. It may be
@@ -2336,7 +2340,9 @@ cs_error_t assent_snapshot_loaded(assent_handle_t handle, uint64_t snapshot, con
  * and no value has a majority, writes continue, but `assentctl status` and `assentctl check` report
  * the mismatch.
  *
- * Respond before the next decided entry is delivered.
+ * Respond before the next decided entry is delivered, unless the handle has `ASSENT_LATE_DIGESTS`.
+ * With that flag, take a view of the state in the callback, and compute the checksum in another
+ * thread, so that writes continue.
  *
  * @retval CS_OK Success.
  * @retval CS_ERR_NOT_EXIST No digest was requested for this index, or a later entry has been

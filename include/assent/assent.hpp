@@ -4,7 +4,8 @@
 //
 // Exceptions never pass through the C library. If a callback throws, the handle is finalized so
 // that no further callback runs, and dispatch() rethrows the exception. An application must then
-// restart from the contents of its store.
+// restart from the contents of its store. In `prepare`, any std::exception but Fatal only rejects
+// the write.
 #ifndef ASSENT_ASSENT_HPP
 #define ASSENT_ASSENT_HPP
 
@@ -387,8 +388,15 @@ class Handle {
             };
         if (c.prepare)
             model.prepare = [](assent_handle_t handle, const assent_entry_t* entry, void* context) {
-                run_callback(handle, shared_state(context),
-                             [&] { shared_state(context)->callbacks.prepare(Entry(*entry)); });
+                run_callback(handle, shared_state(context), [&] {
+                    try {
+                        shared_state(context)->callbacks.prepare(Entry(*entry));
+                    } catch (const Fatal&) {
+                        throw;
+                    } catch (const std::exception& error) {
+                        (void)assent_reject(handle, entry->prepare_token, error.what());
+                    }
+                });
             };
         if (c.promised)
             model.promised = [](assent_handle_t handle, const assent_entry_t* entry,

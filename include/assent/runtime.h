@@ -20,11 +20,6 @@ extern "C" {
 
 /* ---- Further flags of assent_model_v1_data_t ---- */
 
-/**
- * The application queues its callbacks and executes them later, in order. It may therefore call
- * assent_digest() after later entries have been delivered, with the value for the requested index.
- */
-#define ASSENT_LATE_DIGESTS 2
 /** The application calls assent_query_begin() around every query. */
 #define ASSENT_TRACK_QUERIES 64
 /**
@@ -43,6 +38,30 @@ extern "C" {
  * so a write succeeds as soon as it is confirmed and one application has returned its result.
  */
 #define ASSENT_REPLY_AT_CONFIRMATION 1024
+/** The application needs a stamp on every write, whatever the flags of its client. */
+#define ASSENT_STAMP_ALL_WRITES 2048
+
+/** The result of a write, as for assent_applied(). */
+typedef struct {
+    uint64_t index;
+    const void* data;
+    size_t length;
+    /** If not 0, the write has changed nothing, and its client receives 'data' as the reason. */
+    int is_refusal;
+} assent_write_result_t;
+
+/**
+ * @brief Report several applied writes at once.
+ *
+ * This function is like calling assent_applied() for each of the `count` results, which must be in
+ * index order, but it sends them together. It can be called from any thread.
+ *
+ * @return The return values are those of assent_applied(), and include the following:
+ * @retval CS_OK Success, even if a result is too long to reach its client.
+ * @retval CS_ERR_BAD_HANDLE The handle does not exist or has been finalized.
+ */
+cs_error_t assent_applied_batch(assent_handle_t handle, const assent_write_result_t* results,
+                                size_t count, uint64_t durable);
 
 /**
  * @brief Report an applied write, with the value that the nodes compare.

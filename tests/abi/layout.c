@@ -2,6 +2,7 @@
  * argument "unstable", those of runtime.h and machine.h. This file is pedantic C99. */
 #include <assent/assent.h>
 #include <assent/machine.h>
+#include <assent/sqlite.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
@@ -46,6 +47,16 @@ static void requests(void) {
 }
 
 static void model(void) {
+    SIZE(assent_storage_t);
+    FIELD(assent_storage_t, apply);
+    FIELD(assent_storage_t, commit);
+    FIELD(assent_storage_t, load);
+    SIZE(assent_storage_options_t);
+    FIELD(assent_storage_options_t, stop_fd);
+    NUMBER(ASSENT_STORAGE_DAMAGED);
+    SIZE(assent_sqlite_t);
+    FIELD(assent_sqlite_t, disconnect);
+    NUMBER(ASSENT_LATE_DIGESTS);
     SIZE(assent_entry_t);
     FIELD(assent_entry_t, prepare_token);
     FIELD(assent_entry_t, data);
@@ -224,7 +235,8 @@ static void hooks(void) {
     FIELD(assent_fault_t, index);
     FIELD(assent_fault_t, count);
     NUMBER(ASSENT_READ_NEAREST);
-    NUMBER(ASSENT_LATE_DIGESTS);
+    NUMBER(ASSENT_STAMP_ALL_WRITES);
+    SIZE(assent_write_result_t);
     NUMBER(ASSENT_TRACK_QUERIES);
     NUMBER(ASSENT_PREFER_SNAPSHOTS);
     NUMBER(ASSENT_STATE_MACHINE);

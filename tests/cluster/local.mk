@@ -62,6 +62,16 @@ tests_cluster_assent_test_allocator_SOURCES = tests/cluster/allocator.cc
 tests_cluster_assent_test_allocator_LDADD = src/client/libassent/libassent.la
 endif
 
+noinst_PROGRAMS += tests/cluster/assent-test-storage
+tests_cluster_assent_test_storage_SOURCES = tests/cluster/storage_counters.cc
+tests_cluster_assent_test_storage_LDADD = src/client/libassent/libassent.la
+
+# A SQLite application that uses the callbacks.
+noinst_PROGRAMS += tests/cluster/assent-test-sqlite
+tests_cluster_assent_test_sqlite_SOURCES = tests/cluster/sqlite_callbacks.c
+tests_cluster_assent_test_sqlite_CFLAGS = $(example_cflags) $(SQLITE_CFLAGS)
+tests_cluster_assent_test_sqlite_LDADD = src/client/libassent/libassent.la $(SQLITE_LIBS)
+
 # The attached application that bench/cost uses for its measurements.
 noinst_PROGRAMS += tests/cluster/assent-test-bench-application
 tests_cluster_assent_test_bench_application_SOURCES = tests/cluster/bench_application.c

@@ -18,6 +18,7 @@ fuzz_programs = \
 	tests/fuzz/fuzz_link \
 	tests/fuzz/fuzz_members \
 	tests/fuzz/fuzz_message \
+	tests/fuzz/fuzz_position \
 	tests/fuzz/fuzz_records \
 	tests/fuzz/fuzz_requests \
 	tests/fuzz/fuzz_restore \
@@ -164,6 +165,10 @@ tests_fuzz_fuzz_machine_LDADD = src/machine/runtime/libassent_machine.la \
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.cc
 tests_fuzz_fuzz_message_LDFLAGS = $(fuzz_ldflags)
 tests_fuzz_fuzz_message_LDADD = $(fuzz_libs)
+
+tests_fuzz_fuzz_position_SOURCES = tests/fuzz/fuzz_position.cc src/client/storage/position.cc
+tests_fuzz_fuzz_position_LDFLAGS = $(fuzz_ldflags)
+tests_fuzz_fuzz_position_LDADD = $(fuzz_libs)
 
 tests_fuzz_fuzz_records_SOURCES = tests/fuzz/fuzz_records.cc
 tests_fuzz_fuzz_records_LDFLAGS = $(fuzz_ldflags)

@@ -655,6 +655,7 @@ int main(int argc, char** argv) {
     attached_seeds(seeds);
     library_seeds(seeds);
     snapshot_seeds(seeds);
+    seeds["fuzz_position"] = {"assent 1 7 9 12 1 2 .", "state............ASNTSTOR"};
     etcd_http_seeds(seeds);
     etcd_store_seeds(seeds);
     arbiter_seeds(seeds);

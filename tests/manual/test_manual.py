@@ -27,9 +27,9 @@ TOP = os.environ.get("ASSENT_SOURCE", "../..")
 CC = os.environ.get("CC", "gcc").split()
 CXX = os.environ.get("CXX", "g++").split()
 LIBRARY = "src/client/libassent/.libs"
-C_HEADERS = ("assent.h", "runtime.h", "machine.h")
+C_HEADERS = ("assent.h", "storage.h", "runtime.h", "machine.h")
 OMITTED_COMMANDS = {"call", "machine"} if "ASSENT_WITHOUT_MACHINE" in os.environ else set()
-RETURN_TYPE = r"(?:cs_error_t|const char ?\*|void|int|uint64_t)"
+RETURN_TYPE = r"(?:cs_error_t|const char ?\*|void|int|uint64_t|assent_storage_status_t)"
 
 
 def read(path: str) -> str:
@@ -174,9 +174,9 @@ class TestManual(unittest.TestCase):
         self.assertGreater(len(symbols), 20)
         self.assertEqual(symbols, set(header_functions()))
 
-    def test_only_the_main_header_has_stable_symbols(self) -> None:
+    def test_only_the_stable_headers_have_stable_symbols(self) -> None:
         stable = re.findall(r"^(assent_\w+)@LIBASSENT_\d", read("tests/abi/symbols"), flags=re.M)
-        self.assertEqual(set(stable), set(header_functions(["assent.h"])))
+        self.assertEqual(set(stable), set(header_functions(["assent.h", "storage.h"])))
 
     @requires_api_pages
     def test_pages_of_unstable_functions_say_so(self) -> None:
@@ -314,9 +314,12 @@ class TestManual(unittest.TestCase):
                 )
 
     def test_code_in_the_guides_matches_the_examples(self) -> None:
-        examples = {"README.md": "allocator/pool.hpp", "doc/tutorials/own-storage.md": "notes.c"}
+        tutorial = read("doc/tutorials/own-storage.md")
+        for example in ("jobs.py", "jobs.cc", "settings.py"):
+            self.assertIn(read(f"examples/storage/{example}"), tutorial, example)
+        examples = {"README.md": "storage/jobs.py", "doc/how-to/use-the-callbacks.md": "notes.c"}
         for guide, example in examples.items():
-            shown = re.findall(r"^```c(?:pp)?\n(.*?)^```$", read(guide), flags=re.M | re.S)
+            shown = re.findall(r"^```(?:c|python)\n(.*?)^```$", read(guide), flags=re.M | re.S)
             self.assertTrue(shown, guide)
             for block in shown:
                 self.assertIn(block, read(f"examples/{example}"), guide)

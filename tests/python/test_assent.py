@@ -10,6 +10,7 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import unittest
 import warnings
 from collections import defaultdict
@@ -49,6 +50,8 @@ class App(Application):
             raise RuntimeError("a bug")
 
     def confirm(self, entry: Entry) -> bytes:
+        if entry.data == b"bug":
+            raise RuntimeError("a bug")
         if entry.data == b"fork":
             child = os.fork()
             if child == 0:
@@ -397,6 +400,8 @@ class TestApplication(unittest.TestCase):
             app.attach()
             peer = await daemon.application()
             peer.prepare(1, b"bug")
+            rejection = parse((await peer.receive_application())[2][0])
+            self.assertIn([b"RuntimeError: a bug"], rejection.values())
             peer.confirm(1, b"bug")
             with self.assertRaisesRegex(RuntimeError, "a bug"):
                 await asyncio.wait_for(app.wait_closed(), STEP_TIMEOUT)
@@ -469,6 +474,35 @@ class TestApplication(unittest.TestCase):
                 parse((await peer.receive_application())[7][0]),
                 {1: [2], 2: [1], 3: [b"the disk is full"]},
             )
+
+    @async_test
+    async def test_writes_continue_while_a_view_is_saved_and_compared(self) -> None:
+        may_finish = threading.Event()
+
+        class Frozen(App):
+            def freeze(self) -> assent.View:
+                state = self.lines[-1].encode()
+                return assent.View(
+                    lambda file: may_finish.wait(STEP_TIMEOUT) and file.write(state),
+                    lambda: may_finish.wait(STEP_TIMEOUT) and len(state),
+                )
+
+        async with Daemon() as daemon, Frozen(daemon.path) as app:
+            app.attach()
+            peer = await daemon.application()
+            peer.confirm(1, b"early")
+            peer.send(_4=message(_9=message(_1=1, _2=64, _3=64)))
+            peer.send(_4=message(_15=message(_1=1)))
+            self.assertEqual(parse((await peer.receive_application())[3][0])[1], [1])
+            peer.confirm(2, b"late")
+            self.assertEqual(parse((await peer.receive_application())[3][0])[1], [2])
+            may_finish.set()
+            sent = {}
+            for _ in range(3):
+                sent.update(await peer.receive_application())
+            self.assertEqual(parse(sent[6][0])[15], [b"confirm 1 early"])
+            self.assertEqual(parse(sent[7][0])[4], [1], "the index of the view")
+            self.assertEqual(parse(sent[10][0]), {1: [1], 2: [15]})
 
     @async_test
     async def test_snapshot_load(self) -> None:

@@ -1,9 +1,10 @@
 """Python bindings for libassent, based on ctypes.
 
 Store is the client of the built-in key-value store, and assent.asyncio has its counterpart for
-coroutines. Use Client to write to any other group and read from it. Subclass Application to
-implement a replicated program. These two need a running event loop, which polls the library's
-descriptor, and they never block.
+coroutines. To replicate a program with its own data, subclass SqliteApplication or Storage. Use
+Client to write to such a group and read from it. Application is the low-level interface of a
+replicated program. The last two need a running event loop, which polls the library's descriptor,
+and they never block.
 
 See libassent_overview(3) for errors, outcomes and the rules for applications. The environment
 variable ASSENT_LIBRARY overrides the path of the C library.
@@ -54,10 +55,12 @@ __all__ = [
     "Client",
     "ClusterId",
     "CompareFailed",
+    "Damaged",
     "EndsWith",
     "Entry",
     "Error",
     "ErrorCode",
+    "Fatal",
     "Item",
     "KeyWatch",
     "Later",
@@ -77,11 +80,15 @@ __all__ = [
     "Refused",
     "Reply",
     "Scan",
+    "SqliteApplication",
     "State",
     "Status",
+    "Storage",
     "Store",
     "TxnResult",
+    "View",
     "Watched",
+    "Write",
     "WriteId",
 ]
 
@@ -228,6 +235,18 @@ class NoResult(CallError):
     """
 
 
+class Fatal(Error):
+    """A replica cannot start or continue. `error` is an assent.ErrorCode. `exit_code` is 78 if the
+    program does not fit the group, and 1 otherwise. A command or a storage may raise this to stop
+    its replica after a failure that the other replicas may not share.
+    """
+
+    def __init__(self, message: str, error: int = 2) -> None:
+        super().__init__(message)
+        self.error = error
+        self.exit_code = 78 if error == ErrorCode.NOT_SUPPORTED else 1
+
+
 class Refused(CallError):
     """The application refuses a request. Raise it before you change the state.
 
@@ -237,7 +256,8 @@ class Refused(CallError):
     status code of assent-gateway(8), from 400 to 499 except 401, 407, 408 and 421.
 
     An Application raises it in prepare() or query(). Its client receives only the message: a write
-    raises Refused, and a read has it as the reason of the reply.
+    raises Refused, and a read has it as the reason of the reply. A Storage or a SqliteApplication
+    may also raise it in apply(), even after a change, because that write is then undone.
     """
 
     exit_code = 108
@@ -1013,12 +1033,12 @@ def _check_write(reply: Reply) -> Reply:
     if reply.ok:
         return reply
     failure: Error
-    if reply.outcome == Outcome.CONFIRMED:
+    if reply.cause in ("write_rejected", "compare_failed"):
+        failure = Refused(reply.reason)
+    elif reply.outcome == Outcome.CONFIRMED:
         failure = NoResult(reply.reason)
     elif reply.outcome == Outcome.UNKNOWN:
         failure = OutcomeUnknown(reply.reason)
-    elif reply.cause == "write_rejected":
-        failure = Refused(reply.reason)
     else:
         failure = _make_error(reply.error, reply.reason)
     failure.exit_code, failure._cause, failure.reply = reply.exit_code, reply.cause, reply
@@ -1120,7 +1140,7 @@ class Client(_Handle):
         With `acks`, the write also waits until those applications have processed it, and the reply
         lists them in `receipts`. See assent_write_acked(3).
 
-        Raises Refused if an application has rejected the write, NotDone if it is safe to repeat,
+        Raises Refused if the application has refused the write, NotDone if it is safe to repeat,
         OutcomeUnknown if it may still take effect, NoResult if it is confirmed and must not be
         repeated, and LibraryError if the request is invalid.
         """
@@ -1239,14 +1259,20 @@ def _throw(error: BaseException, *_: Any) -> None:
     raise error
 
 
+def _describe_exception(error: BaseException) -> bytes:
+    name = "" if isinstance(error, Refused) else f"{type(error).__name__}: "
+    return name.encode() + _reason(error)
+
+
 class Application(_Handle):
-    """The application of a group on this node. Override prepare, confirm, query, durable and any
-    optional methods. Then run `async with App("jobs") as app: app.attach(applied, cluster); await
-    app.wait_closed()`.
+    """The low-level interface of a group's application on this node; see also Storage. Override
+    prepare, confirm, query, durable and any optional methods. Then run `async with App("jobs") as
+    app: app.attach(applied, cluster); await app.wait_closed()`.
 
     prepare, confirm, query, snapshot_save and snapshot_load may be coroutines. Queries then run
     concurrently with other methods. All other methods are called one at a time and in order, each
-    after the previous coroutine has finished.
+    after the previous coroutine has finished. Writes therefore wait for snapshot_save and digest,
+    so override freeze instead if those take long.
     """
 
     def __init__(
@@ -1267,6 +1293,8 @@ class Application(_Handle):
         self._call_queue: deque[_Steps] = deque()  # the first call is in progress
         self._tasks: set[aio.Task[None]] = set()
         self._failure_callback: Any = None
+        self._applied_index = 0
+        self._is_comparing = False
         self._durable_index = 0  # the highest durable index reported to the library
         wrap, m = self._wrap_callback, self._model
         m.prepare = _EntryFn(wrap(self._prepare))
@@ -1292,6 +1320,10 @@ class Application(_Handle):
             m.snapshot_test = _TestFn(wrap(self._test_snapshot))
         if type(self).digest is not Application.digest:
             m.digest = _IndexFn(wrap(self._digest))
+        if type(self).freeze is not Application.freeze:
+            m.snapshot_save = _SaveFn(wrap(self._save_view))
+            m.snapshot_load = _LoadFn(wrap(self._restore))
+            m.digest = _IndexFn(wrap(self._digest_view))
         if type(self).checkpoint_requested is not Application.checkpoint_requested:
             m.checkpoint_requested = _IndexFn(
                 wrap(lambda _h, index, _c: self._notify(self.checkpoint_requested, index))
@@ -1300,7 +1332,7 @@ class Application(_Handle):
     # ---- Methods to override
 
     def prepare(self, entry: Entry) -> Later[None]:
-        """Return None to accept the write permanently, or raise Refused to reject it.
+        """Return None to accept the write permanently. Any exception but Fatal rejects it.
         assent_accept(3) explains what the decision may depend on.
         """
         return None
@@ -1352,6 +1384,12 @@ class Application(_Handle):
         is invalid after `attach` until this method reports otherwise.
         """
 
+    def freeze(self) -> View:
+        """Quickly returns a view of the applied state, which is then saved or checksummed in
+        another thread while writes continue. It replaces snapshot_save and digest.
+        """
+        raise NotImplementedError
+
     def snapshot_save(self, fd: int) -> Later[int]:
         """Writes the complete state to `fd` and returns its applied index."""
         raise NotImplementedError
@@ -1382,7 +1420,7 @@ class Application(_Handle):
                 self._handle, applied, byref(_Cluster(cluster.high, cluster.low))
             )
         )
-        self._durable_index = applied
+        self._applied_index = self._durable_index = applied
         if getattr(self.durable, "__func__", None) is Application.durable:
             warnings.warn(
                 f"{type(self).__name__} does not override durable(), so the ledger keeps every "
@@ -1458,11 +1496,14 @@ class Application(_Handle):
     def _prepare(self, _handle: int, entry: Any, _context: int) -> None:
         def steps(write: Entry, token: int) -> _Steps:
             try:
-                if (yield self.prepare(write)) is not None:
-                    raise TypeError("prepare() must return None; raise Refused to reject a write")
-            except Refused as cause:
-                _library().assent_reject(self._handle, token, _reason(cause))
+                returned = yield self.prepare(write)
+            except Fatal:
+                raise
+            except Exception as cause:
+                _library().assent_reject(self._handle, token, _describe_exception(cause))
             else:
+                if returned is not None:
+                    raise TypeError("prepare() must return None; raise Refused to reject a write")
                 _library().assent_accept(self._handle, token)
 
         self._enqueue_call(steps(_entry(entry), entry.contents.prepare_token))
@@ -1477,6 +1518,7 @@ class Application(_Handle):
         self._enqueue_call(steps(_entry(entry)))
 
     def _report_applied(self, index: int, result: bytes) -> None:
+        self._applied_index = index
         self._durable_index = max(self._durable_index, self.durable(index))
         error = _library().assent_applied(
             self._handle, index, self._durable_index, result, len(result)
@@ -1504,9 +1546,7 @@ class Application(_Handle):
                     "exception": error,
                 }
             )
-            _library().assent_answer(
-                self._handle, query, f"{type(error).__name__}: ".encode() + _reason(error), None, 0
-            )
+            _library().assent_answer(self._handle, query, _describe_exception(error), None, 0)
         else:
             # If the answer is too long, the library sends the client an error instead.
             _library().assent_answer(self._handle, query, None, answer, len(answer))
@@ -1522,6 +1562,29 @@ class Application(_Handle):
 
     def _digest(self, _handle: int, index: int, _context: int) -> None:
         self._notify(lambda: _library().assent_digest(self._handle, index, self.digest(index)))
+
+    def _digest_view(self, _handle: int, index: int, _context: int) -> None:
+        async def compare(view: View) -> None:
+            try:
+                value = await aio.to_thread(_compute_checksum, view)
+            finally:
+                self._is_comparing = False
+            _library().assent_digest(self._handle, index, value)
+
+        if not self._is_comparing:
+            self._is_comparing = True
+            self._notify(lambda: self._start(compare(self.freeze())))
+
+    def _save_view(self, _handle: int, snapshot: int, fd: int, _context: int) -> None:
+        async def save(view: View, index: int) -> None:
+            error = None
+            try:
+                await aio.to_thread(_write_view, view, fd)
+            except OSError as cause:
+                error = _reason(cause)
+            _library().assent_snapshot_saved(self._handle, snapshot, index, error)
+
+        self._notify(lambda: self._start(save(self.freeze(), self._applied_index)))
 
     def _save(self, _handle: int, snapshot: int, fd: int, _context: int) -> None:
         def steps() -> _Steps:
@@ -1558,12 +1621,14 @@ class Application(_Handle):
         def steps(cluster_id: ClusterId) -> _Steps:
             yield self.snapshot_load(fd, length, index, cluster_id)
             if _library().assent_snapshot_loaded(self._handle, snapshot, None) == ErrorCode.OK:
-                self._durable_index = index
+                self._applied_index = self._durable_index = index
 
         self._enqueue_call(steps(ClusterId(cluster.contents.high, cluster.contents.low)))
 
 
-# This import comes last, because the module uses the definitions above.
+# These imports come last, because the modules use the definitions above.
+from ._sqlite import SqliteApplication  # noqa: E402
+from ._storage import Damaged, Storage, View, Write, _compute_checksum, _write_view  # noqa: E402
 from ._store import (  # noqa: E402
     Change,
     CompareFailed,

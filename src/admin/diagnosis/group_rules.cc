@@ -301,6 +301,12 @@ class GroupRules {
         if (participant.disk == status::DiskState::nearly_full)
             add({"disk-full", warning, "The disk or a ledger's quota is nearly full on $NODES",
                  "Free space in /var/lib/assent, or see \"A disk is full\" in the runbook", self});
+        else if (const Status* own = find_own_status(participant.node);
+                 own && !own->application.rebuild_error.empty())
+            add(quote_message({"rebuild-failing", warning,
+                               "$NODES cannot rebuild its copy of $GROUPS",
+                               "Remove the cause. assentd repeats the attempt by itself", self},
+                              own->application.rebuild_error));
         else if (kind == Kind::unhealthy)
             report_unhealthy_participant(participant);
         else if (kind == Kind::catching_up ||
@@ -383,16 +389,20 @@ class GroupRules {
         add(std::move(finding));
     }
 
+    // Only a participant's own status has its reasons.
+    const Status* find_own_status(uint32_t node) const {
+        for (const Status& other : facts_.peer_groups)
+            if (other.node == node && other.group == status_.group) return &other;
+        return node == status_.node ? &status_ : nullptr;
+    }
+
     void report_unhealthy_participant(const Participant& participant) {
         const Health health = participant.health;
         if (health == Health::no_link)
             return report_broken_link(participant.node,
                                       status_.master ? status_.master : status_.node, "");
         if (health == Health::unknown || health == Health::diverged) return;
-        // Only the participant's own status has the reason.
-        const Status* own = participant.node == status_.node ? &status_ : nullptr;
-        for (const Status& other : facts_.peer_groups)
-            if (other.node == participant.node && other.group == status_.group) own = &other;
+        const Status* own = find_own_status(participant.node);
         if (own && own->application.awaits_import) return;
         const bool has_reason =
             own && own->application.state == health && !own->application.reason.empty();

@@ -135,6 +135,7 @@ void ApplicationRole::on_up() {
     attach.set_prefers_snapshots(model_.flags & ASSENT_PREFER_SNAPSHOTS);
     attach.set_is_state_machine(model_.flags & ASSENT_STATE_MACHINE);
     attach.set_replies_at_confirmation(model_.flags & ASSENT_REPLY_AT_CONFIRMATION);
+    attach.set_wants_all_stamps(model_.flags & ASSENT_STAMP_ALL_WRITES);
     attach.set_longest_lease_ms(longest_lease_ms_);
     attach.set_wants_members(on_members_ != nullptr);
     attach.set_has_existing_data((model_.flags & ASSENT_EXISTING_DATA) && !delivered_index_);
@@ -623,7 +624,8 @@ cs_error_t ApplicationRole::reject(uint64_t token, const char* reason) {
 }
 
 cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void* result,
-                                    size_t length, std::optional<uint64_t> checksum) {
+                                    size_t length, std::optional<uint64_t> checksum,
+                                    bool is_refusal) {
     if (stage_ == Stage::none) return CS_ERR_BAD_OPERATION;
     const bool no_result = length > kMaxResultBytes;
     if (index > delivered_index_ || index < applied_index_ || durable > index ||
@@ -647,9 +649,20 @@ cs_error_t ApplicationRole::applied(uint64_t index, uint64_t durable, const void
             added.set_is_lost(no_result);
             if (!no_result) added.set_data(result, length);
             if (checksum) added.set_checksum(*checksum);
+            added.set_is_refusal(is_refusal);
         }
     }
     return no_result && length != ASSENT_NO_RESULT ? CS_ERR_TOO_BIG : CS_OK;
+}
+
+cs_error_t ApplicationRole::report_batch(std::span<const assent_write_result_t> results,
+                                         uint64_t durable) {
+    for (const auto& [index, data, length, is_refusal] : results) {
+        const size_t size = is_refusal ? std::min(length, kMaxReasonBytes) : length;
+        const cs_error_t error = applied(index, durable, data, size, std::nullopt, is_refusal);
+        if (error != CS_OK && error != CS_ERR_TOO_BIG) return error;
+    }
+    return CS_OK;
 }
 
 cs_error_t ApplicationRole::answer(uint64_t query, const char* error, const void* data,

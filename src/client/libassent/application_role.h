@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <set>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -69,7 +70,8 @@ class ApplicationRole {
     cs_error_t accept(uint64_t token);
     cs_error_t reject(uint64_t token, const char* reason);
     cs_error_t applied(uint64_t index, uint64_t durable, const void* result, size_t length,
-                       std::optional<uint64_t> checksum);
+                       std::optional<uint64_t> checksum, bool is_refusal = false);
+    cs_error_t report_batch(std::span<const assent_write_result_t> results, uint64_t durable);
     cs_error_t answer(uint64_t query, const char* error, const void* data, size_t length);
     cs_error_t get_query_caller(uint64_t query, assent_caller_t& caller) const;
     cs_error_t park_query(uint64_t query);

@@ -88,9 +88,10 @@ const char* spool_directory(const char* configured) {
 // Replaces NULL and 0 with the defaults. Returns an error if the model is invalid.
 assent::Result<void> apply_defaults_and_validate(assent_model_v1_data_t& model) {
     constexpr uint32_t kKnownFlags =
-        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_WRITES | ASSENT_USE_DISK_RESERVE |
-        ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES | ASSENT_PREFER_SNAPSHOTS |
-        ASSENT_STATE_MACHINE | ASSENT_EXISTING_DATA | ASSENT_REPLY_AT_CONFIRMATION;
+        ASSENT_FAIL_FAST | ASSENT_LATE_DIGESTS | ASSENT_STAMP_ALL_WRITES | ASSENT_STAMP_WRITES |
+        ASSENT_USE_DISK_RESERVE | ASSENT_IDENTIFY_CALLER | ASSENT_TRACK_QUERIES |
+        ASSENT_PREFER_SNAPSHOTS | ASSENT_STATE_MACHINE | ASSENT_EXISTING_DATA |
+        ASSENT_REPLY_AT_CONFIRMATION;
     if (model.flags & ~kKnownFlags)
         return assent::Error{
             "'flags' contains a flag that this version of libassent does not support"};
@@ -476,6 +477,13 @@ cs_error_t assent_applied(assent_handle_t handle, uint64_t index, uint64_t durab
 cs_error_t assent_applied_checksum(assent_handle_t handle, uint64_t index, uint64_t durable,
                                    const void* result, size_t length, uint64_t checksum) {
     return report_applied(handle, index, durable, result, length, checksum);
+}
+
+cs_error_t assent_applied_batch(assent_handle_t handle, const assent_write_result_t* results,
+                                size_t count, uint64_t durable) {
+    return with_application(handle, [&](ApplicationRole& role) {
+        return role.report_batch({results, count}, durable);
+    });
 }
 
 cs_error_t assent_answer(assent_handle_t handle, uint64_t query, const char* error,

@@ -641,6 +641,16 @@ ReplyView::ReplyView(const pb::Reply& reply, pb::Request::WhatCase request_type)
     view.length = data.size();
     view.reason = reply.reason().c_str();
     view.cause = status::select_cause(view.exit_code, reply.cause());
+    if (reply.is_refusal() && reply.code() == pb::DONE) {
+        view.error = CS_ERR_FAILED_OPERATION;
+        view.exit_code = pb::COMPARE_FAILED;
+        view.cause = ASSENT_CAUSE_COMPARE_FAILED;
+        view.reason = data.c_str();
+    }
+    if (reply.is_refusal()) {
+        view.data = nullptr;
+        view.length = 0;
+    }
     if (reply.no_result()) {
         view.error = CS_ERR_NOT_EXIST;
         view.cause = ASSENT_CAUSE_RESULT_UNAVAILABLE;

@@ -21,10 +21,10 @@ nodist_src_client_libassent_libassent_client_la_SOURCES = \
 	src/client/libassent/libassent_client_la.parts.cc
 EXTRA_src_client_libassent_libassent_client_la_SOURCES = $(client_sources)
 
-# ---- libassent, the C library. It exports only the functions in assent.h, runtime.h and machine.h.
+# ---- libassent, the C library. It exports only the functions of the public headers.
 #
 # Update -version-info CURRENT:REVISION:AGE for each release; tests/abi records the current ABI.
-# Only assent.h counts here, because libassent.versions has a separate rule for the other two.
+# runtime.h and machine.h do not count, because libassent.versions has a separate rule for them.
 # - If a function or field was added, increment CURRENT and AGE, and set REVISION to 0.
 # - If one was removed or changed, increment CURRENT, set AGE and REVISION to 0, and add a node to
 #   libassent.versions.

@@ -38,7 +38,7 @@ constexpr const char* find_exit_code_description(ExitCode code) {
         case ExitCode::no_such_key: return "no such key";
         case ExitCode::no_majority: return "no majority";
         case ExitCode::needs_force: return "needs --force";
-        case ExitCode::compare_failed: return "compare failed";
+        case ExitCode::compare_failed: return "refused";
         case ExitCode::cancelled: return "cancelled";
         case ExitCode::unknown: return "outcome unknown";
         case ExitCode::not_acknowledged: return "not acknowledged";

@@ -132,6 +132,8 @@ void visit(auto& field, Application& value) {
     field("awaits_import", value.awaits_import, kOmitIfEmpty);
     field("lacks_snapshots", value.lacks_snapshots, kOmitIfEmpty);
     field("min_version", value.min_version, kOmitIfEmpty);
+    field("compared_index", value.compared_index, kOmitIfEmpty);
+    field("rebuild_error", value.rebuild_error, kOmitIfEmpty);
     field("active_version", value.active_version, kOmitIfEmpty);
     field("upgrade_held", value.is_upgrade_held, kOmitIfEmpty);
     field("pending_version", value.pending_version, kOmitIfEmpty);

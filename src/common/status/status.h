@@ -131,6 +131,10 @@ struct Application {
     bool lacks_snapshots = false;
     // The lowest version of an attached application that may attach.
     uint32_t min_version = 0;
+    // The index of the last comparison if this node's digest has equalled the master's, or 0.
+    uint64_t compared_index = 0;
+    // Why the last attempt to receive a snapshot has failed, if the application still needs one.
+    std::string rebuild_error;
     // These two fields are set only if the application reports a version.
     std::optional<uint32_t> active_version;
     std::optional<bool> is_upgrade_held;

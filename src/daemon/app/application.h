@@ -41,6 +41,8 @@ struct AppliedResult {
     bool is_lost = false;
     // Identifies the result of an attached application, if that result is explicit.
     std::optional<uint64_t> checksum{};
+    // True if an attached application has refused the write. `result` is then its reason.
+    bool is_refusal = false;
 };
 
 // One chunk of a serialized snapshot of the application's state.

@@ -13,6 +13,7 @@ PROGRAMS = os.path.dirname(os.path.realpath(__file__))
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "assent")
 # The patterns also match the builds of earlier releases, with which tests and benchmarks compare.
 DIRECTORIES = ("", "src/*/*/", "tests/cluster/", "bench/", "bench/*/", "examples/", "examples/*/")
+SQLITE_LIBRARY = "src/client/sqlite/.libs/libassent-sqlite.so"
 
 
 def is_program(path):
@@ -69,6 +70,7 @@ class Build:
             "PYTHONPATH": os.path.join(TOP, "bindings/python"),
             "PYTHONDONTWRITEBYTECODE": "1",
             "LD_LIBRARY_PATH": self.library_directory,
+            "ASSENT_SQLITE_LIBRARY": os.path.join(self.directory, SQLITE_LIBRARY),
         }
 
     def search_path(self):

@@ -118,7 +118,7 @@ def accounts(cluster):
 
 
 def sqlite(cluster):
-    return serving(cluster, "sqlite")
+    return serving(cluster, "assent-test-sqlite")
 
 
 def notes(cluster):
@@ -131,6 +131,16 @@ def read_notes(path):
     with open(path, "rb") as store:
         slots = struct.iter_unpack("64s", store.read()[24:])
     return [slot.split(b"\0")[0].decode() for slot, in slots if slot[0]]
+
+
+def settings(cluster):
+    program = os.path.join(TOP, "examples/storage")
+    script = "import sys, settings; settings.Settings().run('kv', sys.argv[1])"
+    env = cluster.build.python_environment()
+    env["PYTHONPATH"] += f":{program}"
+    return Example(
+        cluster, "settings", lambda store: ["/usr/bin/python3", "-c", script, store], env
+    )
 
 
 def jobbus(cluster, name="jobbus"):

@@ -66,7 +66,7 @@ def test_backup_is_restored_with_its_settings():
         assert "log_level: info" in host.read_assent_conf()
         assert "web" in operator.ctl(host, "key list")
 
-        sqlite = [host.build.program("sqlite"), "-s", example.SOCKET, "-g", "orders"]
+        sqlite = [host.build.program("assent-test-sqlite"), "-s", example.SOCKET, "-g", "orders"]
         processes.start(host, *sqlite, "serve", "/run/orders.db")
         wait_for(
             lambda: host.ctl("status", group="orders").json["application"]["state"] != "absent",

@@ -10,6 +10,7 @@ ASSENT_EXAMPLES_SEED (default 1) selects the faults.
 import itertools
 import json
 import os
+import pathlib
 import random
 import sqlite3
 import threading
@@ -378,6 +379,22 @@ def test_notes_survive_kills():
 
 
 # ---- Python
+
+
+@pytest.mark.time_limit(TIME_LIMIT_S)
+def test_settings_survive_kills():
+    with example.attached_cluster() as cluster, example.settings(cluster) as settings:
+        number = itertools.count()
+
+        def read_files(store):
+            files = pathlib.Path(store, "store/files").iterdir()
+            return sorted(f"{file.name}={file.read_text()}" for file in files)
+
+        tally, stored = run_with_kills(
+            cluster, settings, lambda: b"w%d=x" % next(number), read_files
+        )
+        check_texts(tally, stored)
+        check_results(tally, {write.reply.index: b"" for write in tally.confirmed})
 
 
 @pytest.mark.time_limit(TIME_LIMIT_S)

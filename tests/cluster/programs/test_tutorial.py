@@ -87,11 +87,14 @@ def test_tutorial_in_python():
         reader.follow(read_tutorial("5.", "The same service in Python"))
 
 
-@pytest.mark.parametrize("name", ["own-storage", "porting"])
+@pytest.mark.time_limit(600)
+@pytest.mark.parametrize(
+    "name", ["tutorials/own-storage", "how-to/use-the-callbacks", "tutorials/porting"]
+)
 def test_tutorial_with_example(name):
     with create_reader() as reader:
         shutil.copytree(f"{TOP}/examples", reader.directory / "examples")
-        reader.follow(read_document(f"doc/tutorials/{name}.md"))
+        reader.follow(read_document(f"doc/{name}.md"))
 
 
 def test_guide_to_the_store():

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Any, Iterator
 
 from assent import CallError as CallError
-from assent import Error, ErrorCode, _name_cause
+from assent import Fatal as Fatal  # noqa: F401
 from assent import NoResult as NoResult
 from assent import NotDone as NotDone
 from assent import OutcomeUnknown as OutcomeUnknown
 from assent import Refused as Refused
+from assent import _name_cause
 
 from ._codec import describe_doc
 from ._native import Reply, Status
@@ -42,18 +43,6 @@ class TaskCancelled(Fenced):
 
     def __init__(self) -> None:
         super().__init__("the master's task has been cancelled")
-
-
-class Fatal(Error):
-    """A replica cannot start or continue. `error` is an assent.ErrorCode. `exit_code` is 78 if the
-    program does not fit the group, and 1 otherwise. A command may raise this to stop its replica
-    after a failure that the other replicas may not share.
-    """
-
-    def __init__(self, message: str, error: int = 2) -> None:
-        super().__init__(message)
-        self.error = error
-        self.exit_code = 78 if error == ErrorCode.NOT_SUPPORTED else 1
 
 
 _CLASSES: dict[int, type[CallError]] = {

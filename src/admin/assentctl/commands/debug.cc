@@ -24,7 +24,7 @@ struct RawWrite : WriteCommand {
         const pb::Reply reply = acks.send_write(context, context.read_input(), pb::Request::ANY);
         Output output = format_write_reply(reply, context);
         if (!output.error) output.text = reply.result();
-        add_bytes(output.json, "result", reply.result());
+        if (!reply.is_refusal()) add_bytes(output.json, "result", reply.result());
         return output;
     }
 };
@@ -51,8 +51,8 @@ struct WriteOutcome : Command {
         request.mutable_outcome()->mutable_client()->set_random(client.random);
         request.mutable_outcome()->set_sequence(sequence);
         pb::Reply reply = context.send(std::move(request));
-        bool shows_result =
-            reply.code() == pb::DONE && (!reply.result().empty() || reply.no_result());
+        bool shows_result = reply.code() == pb::DONE && !reply.is_refusal() &&
+                            (!reply.result().empty() || reply.no_result());
         if (shows_result && runs_store(context)) {
             shows_result = false;
             examine_store_result(reply);

@@ -151,6 +151,14 @@ Output format_outcome(const admin::Outcome& outcome) {
 }
 
 Output format_write_reply(const pb::Reply& reply, const Context& context) {
+    if (reply.is_refusal() && reply.code() == pb::DONE) {
+        pb::Reply refusal = reply;
+        refusal.set_code(pb::COMPARE_FAILED);
+        refusal.set_reason(reply.result());
+        Output output = format_write_reply(refusal, context);
+        output.json["outcome"] = "confirmed";
+        return output;
+    }
     const ExitCode code = to_exit_code(reply.code());
     // The client ID is missing if the write was never sent.
     const std::string client =

@@ -102,6 +102,7 @@ void AttachedDriver::attach(const AttachingProcess& process, const pb::Attach& a
     process_id_ = process.pid;
     is_state_machine_ = attach.is_state_machine();
     replies_at_confirmation_ = attach.replies_at_confirmation();
+    wants_all_stamps_ = attach.wants_all_stamps();
     if (!attach.checkpoints()) checkpoints_ = {};
     checkpoints_.begin_session();
     store_.begin_session(highest_store_index(attach));

@@ -49,7 +49,8 @@ class AttachedDriver final : public ApplicationDriver {
     // ---- ApplicationDriver
     const char* kind() const override { return "attached"; }
     ApplicationTraits traits() const override {
-        return {.stamps = ApplicationTraits::Stamps::requested,
+        using enum ApplicationTraits::Stamps;
+        return {.stamps = wants_all_stamps_ ? all : requested,
                 .can_reject_writes = true,
                 .can_crash = true,
                 .has_opaque_writes = true};
@@ -72,6 +73,7 @@ class AttachedDriver final : public ApplicationDriver {
     }
     bool is_running_query(Token token) const override;
     void look_up_result(Token token, Index index) override;
+    bool is_refusal(Index index) const override { return results_.is_refusal(index); }
     void forget(Token token) override;
     bool handle_request(uint64_t session, pb::Request& request) override;
     bool handle_forwarded(NodeId from, const pb::Forwarded& forwarded) override;
@@ -173,6 +175,7 @@ class AttachedDriver final : public ApplicationDriver {
     ResultLog result_log_;
     // Why the last application was refused, if its version was the cause.
     std::string version_refusal_;
+    bool wants_all_stamps_ = false;
     // See set_outvoted().
     Index outvoted_at_;
     CrashTracker crashes_;

@@ -385,7 +385,8 @@ Result<void> SocketSession::handle_message(const pb::FromApplication::Applied& m
         const Index index(result.index());
         if (mark_applied(index))
             replies_.results.push_back({index, result.is_lost() ? std::string() : result.data(),
-                                        result.is_lost(), compute_checksum(result)});
+                                        result.is_lost(), compute_checksum(result),
+                                        result.is_refusal()});
     }
     mark_applied(upto);
     return {};
@@ -394,6 +395,8 @@ Result<void> SocketSession::handle_message(const pb::FromApplication::Applied& m
 // The reply of a state machine contains messages, which may legitimately differ between replicas.
 std::optional<uint64_t> SocketSession::compute_checksum(
     const pb::FromApplication::Applied::Result& result) const {
+    constexpr uint64_t kRefusalChecksum = 1;
+    if (result.is_refusal()) return kRefusalChecksum;
     if (result.has_checksum()) return result.checksum();
     if (result.is_lost() || is_state_machine_) return {};
     const std::string& data = result.data();

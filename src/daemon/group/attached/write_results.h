@@ -3,6 +3,8 @@
 
 #include <fmt/format.h>
 
+#include <set>
+
 #include "daemon/group/attached/socket_session.h"
 
 namespace assent::attached {
@@ -21,7 +23,12 @@ class WriteResults {
     }
     void add(const std::vector<AppliedResult>& results) {
         for (const AppliedResult& r : results) {
-            if (r.result.empty() && !r.is_lost) continue;
+            if (r.is_refusal) {
+                refusals_.insert(refusals_.end(), r.index);
+            } else if (!refusals_.empty()) {
+                refusals_.erase(r.index);
+            }
+            if (r.result.empty() && !r.is_lost && !r.is_refusal) continue;
             std::optional<std::string>& cached = results_[r.index];
             bytes_ += r.result.size() - (cached ? cached->size() : 0);
             cached = r.is_lost ? std::nullopt : std::optional(r.result);
@@ -29,14 +36,17 @@ class WriteResults {
         while (results_.size() > max_count_ || bytes_ > max_bytes_) {
             known_after_ = std::max(known_after_, results_.begin()->first);
             if (const auto& oldest = results_.begin()->second) bytes_ -= oldest->size();
+            refusals_.erase(results_.begin()->first);
             results_.erase(results_.begin());
         }
     }
     void discard_all() {
         results_.clear();
+        refusals_.clear();
         bytes_ = 0;
         known_after_ = max_applied_;
     }
+    bool is_refusal(Index index) const { return refusals_.contains(index); }
     Result<std::string> find(Index index, Index applied) {
         const auto found = results_.find(index);
         if (found != results_.end() && found->second) return *found->second;
@@ -53,6 +63,8 @@ class WriteResults {
     Index known_after_;
     // The non-empty results. An entry without a value means that the result was lost.
     SequenceMap<Index, std::optional<std::string>> results_;
+    // The writes in `results_` whose result is the reason for a refusal.
+    std::set<Index> refusals_;
     uint64_t bytes_ = 0;
 };
 

@@ -253,6 +253,8 @@ class ApplicationDriver {
     virtual uint32_t snapshot_version() const { return 0; }
     // Returns an error if the local application is too old for a snapshot of that `version`.
     virtual Result<void> check_snapshot_version(uint32_t /*version*/) const { return {}; }
+    // Returns whether the result that was just reported or found for `index` is a refusal.
+    virtual bool is_refusal(Index /*index*/) const { return false; }
     // Disconnects the application, which must not attach again until an operator has acted.
     virtual void refuse_application(const std::string& /*reason*/) {}
 

@@ -24,6 +24,7 @@ void add_receipts(pb::Reply& reply, const std::vector<pb::Receipt>& receipts) {
 
 void Requests::handle_own_result(PendingRequest& pending, std::string result) {
     pending.own_result = std::move(result);
+    pending.is_own_result_refusal = driver_.is_refusal(pending.index);
     review_agreement(pending);
 }
 
@@ -49,6 +50,7 @@ bool Requests::review_agreement(PendingRequest& pending) {
     } else if (pending.own_result && verdict.is_own_result_valid) {
         pb::Reply reply = make_final_reply(pending, pb::DONE, "");
         reply.set_result(std::move(*pending.own_result));
+        reply.set_is_refusal(pending.is_own_result_refusal);
         if (verdict.state == VerdictState::agreed && pending.request.has_awaited_acks() &&
             pending.request.awaited_acks().scope() == pb::AckRequest::MAJORITY)
             add_receipts(reply, options_.agreement->list_receipts(pending.index));
@@ -136,8 +138,11 @@ void Requests::fail_without_agreement(PendingRequest& pending, const Explanation
         make_final_reply(pending, explanation.code, explanation.reason, explanation.cause);
     reply.set_index(explanation.confirmed_index.value);
     add_receipts(reply, explanation.receipts);
-    if (pending.held_reply) pending.own_result = pending.held_reply->result();
-    if (pending.own_result && !pending.was_undecided) {
+    if (pending.held_reply) {
+        pending.own_result = pending.held_reply->result();
+        pending.is_own_result_refusal = pending.held_reply->is_refusal();
+    }
+    if (pending.own_result && !pending.was_undecided && !pending.is_own_result_refusal) {
         reply.set_result(*pending.own_result);
     } else {
         for (pb::Receipt& receipt : *reply.mutable_receipts()) {

@@ -235,6 +235,7 @@ void Requests::reply_to_peer(const Origin& to, const pb::Reply& reply) {
     // The send queue has no room for a reply of this size, so send the reply without its result.
     pb::Reply short_reply = reply;
     short_reply.clear_result();
+    short_reply.clear_is_refusal();
     short_reply.clear_receipts();
     if (reply.index() != 0 && reply.sequence() != 0) {
         short_reply.set_no_result(reply.code() != pb::NOT_ACKNOWLEDGED);

@@ -171,6 +171,7 @@ class Requests {
         bool is_agreed = false, was_undecided = false;
         // The result of the local application, once it is known.
         std::optional<std::string> own_result;
+        bool is_own_result_refusal = false;
         // The reply that waits in Stage::own_application.
         std::unique_ptr<pb::Reply> held_reply;
         // The last node that was asked for the missing result, or 0 if no node was asked.

@@ -72,6 +72,8 @@ status::Status GroupReporter::status() const {
     out.application.format = group_.driver.format();
     fill_application(out, local, group_.peer_snapshots.progress(), now_us);
     out.application.min_version = group_.driver.min_version();
+    out.application.compared_index =
+        group_.comparisons.find_matching_digest(group_.core.master()).value;
     if (const auto mismatch = find_mismatch()) fill_mismatch(out, *mismatch);
     fill_stalled_applications(out, group_.agreement.list_stalled_nodes());
     if (const std::optional<LeaseUsage> usage = group_.driver.lease_usage()) {

@@ -214,6 +214,8 @@ void fill_application(status::Status& out, const ApplicationStatus& local,
     application.state = to_health(local.state);
     application.reason = local.reason;
     if (loading.from) application.reason += "; " + describe_loading(loading, now_us);
+    application.rebuild_error = loading.last_error;
+    if (!loading.last_error.empty()) application.reason += "; " + loading.last_error;
     application.durable = local.durable.value;
     application.is_checkpoint_overdue = local.is_checkpoint_overdue;
     application.awaits_import = local.awaits_import;

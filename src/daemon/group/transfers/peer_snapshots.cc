@@ -190,6 +190,7 @@ void PeerSnapshots::handle_restore_reply(const pb::Reply& reply) {
     incoming_.reset();
     attempt_count_ = stalled_attempts_ = 0;
     newer_senders_.clear();
+    last_error_.clear();
     last_completed_us_ = clock_.raw_us();
 }
 
@@ -384,6 +385,8 @@ bool PeerSnapshots::is_from_other_history() const {
 void PeerSnapshots::fail(const std::string& reason, int64_t pause_us) {
     ASSENT_NOTICE("group {}: the snapshot transfer from {:node} failed: {}", group_,
                   incoming_->from, reason);
+    last_error_ =
+        fmt::format("the snapshot transfer from {:node} failed: {}", incoming_->from, reason);
     pb::ClientFrame stop;
     stop.mutable_watch_stop()->set_id(incoming_->key);
     send_to_sender(stop);
@@ -445,8 +448,8 @@ std::vector<NodeId> PeerSnapshots::receivers() const {
 }
 
 SnapshotProgress PeerSnapshots::progress() const {
-    if (!incoming_) return {};
-    return {incoming_->from, incoming_->received, incoming_->started_us};
+    if (!incoming_) return {{}, {}, 0, driver_.needs_snapshot() ? last_error_ : ""};
+    return {incoming_->from, incoming_->received, incoming_->started_us, last_error_};
 }
 
 }  // namespace assent

@@ -29,6 +29,8 @@ struct SnapshotProgress {
     NodeId from;
     LoadProgress received;
     int64_t since_us = 0;
+    // Why the previous transfer has failed, if a snapshot is still needed.
+    std::string last_error{};
 };
 
 class PeerSnapshots {
@@ -183,6 +185,7 @@ class PeerSnapshots {
     uint64_t last_key_ = 0;
     uint64_t last_transfer_id_ = incarnation_.value;
     size_t attempt_count_ = 0;
+    std::string last_error_;
     // The nodes whose applications have turned out to be newer than the local one.
     std::set<NodeId> newer_senders_;
     // The number of attempts that failed because the sender's application produced no data.

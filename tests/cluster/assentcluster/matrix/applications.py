@@ -227,14 +227,16 @@ class Etcd(Application):
 
 
 class Sqlite(Application):
+    directory = f"{APPLICATION_DISK}/data/store"
     has_leases = False
 
     def __init__(self, build):
         super().__init__(build)
-        self._argv = [build.program("sqlite"), "-g", "kv"]
+        self._program = build.program("sqlite")
+        self._client = [build.program("assent-test-sqlite"), "-g", "kv"]
 
     def create_process(self, host):
-        return make_process(host, [*self._argv, "serve", f"{self.directory}/store"])
+        return make_process(host, [self._program, "kv", os.path.dirname(self.directory)])
 
     def put(self, host, key, value):
         sql = "CREATE TABLE IF NOT EXISTS map (key TEXT PRIMARY KEY, value TEXT);"
@@ -243,7 +245,7 @@ class Sqlite(Application):
 
     def delete(self, host, key):
         sql = f"DELETE FROM map WHERE key = '{key}'"
-        result = host.run(*self._argv, "-r", "write", sql, timeout=60, check=False)
+        result = host.run(*self._client, "-r", "write", sql, timeout=60, check=False)
         if result.returncode != 0:
             raise RequestFailed(result.stderr)
 

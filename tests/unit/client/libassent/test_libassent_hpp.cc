@@ -102,6 +102,24 @@ TEST(LibassentHpp, ApplicationKeepsEntriesForALaterResponse) {
     EXPECT_EQ(entries[0].data + entries[1].data, first + second);
 }
 
+TEST(LibassentHpp, ExceptionInPrepareRejectsTheWrite) {
+    ScriptedDaemon daemon;
+    daemon.start();
+    const std::string path = daemon.path();
+    Callbacks callbacks;
+    callbacks.prepare = [](const Entry&) { throw std::invalid_argument("not a number"); };
+    callbacks.confirm = [](const Entry&) {};
+    callbacks.query = [](auto...) {};
+    Handle handle(callbacks, model_for(path));
+    handle.attach(0, {});
+    Peer peer = daemon.application(handle.get());
+    peer.attached(pb::DONE);
+    for (const uint64_t index : {1u, 2u}) {
+        peer.prepare(index, index, "x");
+        EXPECT_EQ(peer.receive_application(handle.get()).reject().reason(), "not a number");
+    }
+}
+
 TEST(LibassentHpp, StatusOfAGroupWithoutMasterIsFalse) {
     Reply status;
     status.exit_code = 114;
