@@ -5,7 +5,8 @@ EXTRA_DIST += bench/arbiter bench/baseline.py bench/bench bench/cases.py bench/c
 	bench/locks bench/machine bench/machine-watchers bench/machine_report.py \
 	bench/modelled_disk.py bench/outage_loads.py bench/outages bench/peers bench/plot.py \
 	bench/python_service.py bench/replication bench/replication_loads.py bench/report.py \
-	bench/rounds.py bench/systems.py bench/test_bench.py bench/uplink
+	bench/rounds.py bench/systems.py bench/test_bench.py bench/uplink \
+	bench/dqlite.py bench/sqlite_rows.py bench/storage bench/storage_systems.py
 bench_programs = bench/arbiter-load $(machine_bench_programs)
 script_tests += bench/test_bench.py
 if HAVE_PEERS
@@ -43,6 +44,15 @@ bench_machine_load_LDADD = src/client/libassent/libassent.la $(bench_libs)
 bench_assent_sync_counter_so_SOURCES = bench/sync_counter.c
 bench_assent_sync_counter_so_CFLAGS = $(bench_assent_cost_clock_so_CFLAGS)
 bench_assent_sync_counter_so_LINK = $(bench_assent_cost_clock_so_LINK)
+
+# The applications of bench/storage.
+EXTRA_PROGRAMS += bench/sqlite-rows-c bench/sqlite-rows-cpp
+bench_programs += bench/sqlite-rows-c bench/sqlite-rows-cpp
+bench_sqlite_rows_c_SOURCES = bench/sqlite_rows_c.c
+bench_sqlite_rows_c_CFLAGS = $(example_cflags)
+bench_sqlite_rows_c_LDADD = $(sqlite_libraries)
+bench_sqlite_rows_cpp_SOURCES = bench/sqlite_rows.cc
+bench_sqlite_rows_cpp_LDADD = $(sqlite_libraries)
 
 bench-programs: $(bench_programs)
 

@@ -382,6 +382,10 @@ class AssentMachine(Assent):
         for node in SERVERS:
             self.cluster[node].daemon.env = self.environment
         super().start()
+        self.start_replicas()
+        self.wait_started()
+
+    def start_replicas(self):
         argv = [self.load[0], "serve", self.group, STATE, str(self.checkpoint_bytes)]
         for node in SERVERS:
             host = self.cluster[node]
@@ -390,7 +394,6 @@ class AssentMachine(Assent):
                 f"replica of node {node}", host.namespaces, argv, log, self.environment, True
             )
             self.replicas[node].start()
-        self.wait_started()
 
     def _servers(self):
         return [*self.replicas.items(), *super()._servers()]
