@@ -54,7 +54,9 @@ class Reader(Shell):
             if kind == "console":
                 steps = re.split(r"^\$ ", content, flags=re.M)[1:]
                 for number, step in enumerate(steps, 1):
-                    self.run(*step.split("\n", 1), repeat and number == len(steps))
+                    self.run(
+                        *re.split(r"(?<!\\)\n", step, maxsplit=1), repeat and number == len(steps)
+                    )
                 continue
             path = self.directory / re.search(r"`([\w.]+)`:$", paragraph)[1]
             if kind == "diff":
