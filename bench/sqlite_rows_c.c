@@ -5,8 +5,8 @@
 static long long row_count;
 static sqlite3_stmt* replace;
 
-static int migrate(void* context, sqlite3* db, const assent_entry_t* write,
-                   assent_storage_output_t* output) {
+static int migrate(void* /*context*/, sqlite3* db, const assent_entry_t* /*write*/,
+                   assent_storage_output_t* /*output*/) {
     char* sql = sqlite3_mprintf(
         "CREATE TABLE t (k INTEGER PRIMARY KEY, v);"
         "WITH n (k) AS (SELECT 0 UNION ALL SELECT k + 1 FROM n LIMIT %lld) "
@@ -17,8 +17,8 @@ static int migrate(void* context, sqlite3* db, const assent_entry_t* write,
     return code;
 }
 
-static int apply(void* context, sqlite3* db, const assent_entry_t* write,
-                 assent_storage_output_t* output) {
+static int apply(void* /*context*/, sqlite3* db, const assent_entry_t* write,
+                 assent_storage_output_t* /*output*/) {
     const size_t size = write->length < 256 ? write->length : 256;
     if (!replace && sqlite3_prepare_v2(db, "REPLACE INTO t VALUES (?, ?)", -1, &replace, NULL))
         return sqlite3_errcode(db);
@@ -28,12 +28,12 @@ static int apply(void* context, sqlite3* db, const assent_entry_t* write,
     return sqlite3_reset(replace);
 }
 
-static int query(void* context, sqlite3* db, const assent_entry_t* question,
-                 assent_storage_output_t* output) {
+static int query(void* /*context*/, sqlite3* /*db*/, const assent_entry_t* /*question*/,
+                 assent_storage_output_t* /*output*/) {
     return SQLITE_OK;
 }
 
-static void disconnect(void* context, sqlite3* db) {
+static void disconnect(void* /*context*/, sqlite3* db) {
     sqlite3_finalize(replace);
     replace = NULL;
     sqlite3_close(db);

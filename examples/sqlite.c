@@ -12,13 +12,13 @@ static void append(assent_storage_output_t* output, const char* text) {
     assent_storage_output_append(output, text, strlen(text));
 }
 
-static int add_row(void* rows, int count, char** values, char** names) {
+static int add_row(void* rows, int count, char** values, char** /*names*/) {
     for (int i = 0; i < count; ++i)
         sqlite3_str_appendf(rows, "%s%c", values[i], i + 1 < count ? '|' : '\n');
     return 0;
 }
 
-static int execute(void* context, sqlite3* db, const assent_entry_t* request,
+static int execute(void* /*context*/, sqlite3* db, const assent_entry_t* request,
                    assent_storage_output_t* output) {
     char* sql = sqlite3_mprintf("%.*s", (int)request->length, request->data);
     sqlite3_str* rows = sqlite3_str_new(db);

@@ -105,10 +105,9 @@ assent_storage_status_t OpenDatabase::call_writer(assent_sqlite_fn_t function,
     step(clear_changes_);
     sqlite3_set_last_insert_rowid(writer_.get(), 0);
     const assent_storage_status_t status = call(function, writer_.get(), write, output);
+    if (status != ASSENT_STORAGE_OK && !rules_.has_stored_last_row_id()) return status;
     if (rules_.has_stored_last_row_id()) {
         output.bytes = "a row ID must be less than 9223372036854775807";
-    } else if (status != ASSENT_STORAGE_OK) {
-        return status;
     } else if (rules_.has_rolled_back()) {
         output.bytes = "the write has ended the transaction. Use OR ABORT instead of OR ROLLBACK";
     } else if (has_deferred_violation(writer_.get())) {
