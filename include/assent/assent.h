@@ -1318,7 +1318,8 @@ typedef void (*assent_watch_fn_t)(assent_handle_t handle, const assent_watched_t
  *   history changed. Read the current state, and start a new watch after its index.
  * - `CS_ERR_INVALID_PARAM` (code 64 or 65): the daemon does not understand the request, because it
  *   runs a different version or the group does not exist on its node.
- * - `CS_ERR_ACCESS` (code 77): the client does not have permission.
+ * - `CS_ERR_ACCESS` (code 77): the client does not have permission. It needs `admin` if the group's
+ *   application is attached, and `read` otherwise.
  * - `CS_ERR_LIBRARY` (any other code): for example, the ledger cannot be read (code 1). For
  *   details, see the `reason` field and the daemon's log.
  *

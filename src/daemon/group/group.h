@@ -83,8 +83,11 @@ class Group : private ReplicaCore, private DriverCallbacks {
     // ---- Inputs from client sessions
 
     ClientId create_client_id() override;
-    // Returns whether the request is a read that reveals secrets and so requires admin permission.
+    // Returns whether the request reveals secrets, and so requires admin permission.
     bool reveals_secrets(const pb::Request& request) const {
+        const pb::GroupMember& member = request.join().member();
+        if (request.has_watch() || member.is_listener() || member.is_subscriber())
+            return driver_->has_private_writes();
         return driver_->is_secrets_query(request.read().query());
     }
     bool is_renewal(const pb::Request& request) const {

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from assentcluster import Cluster, jobs, wait_for
+from assentcluster import Cluster, example, jobs, wait_for
 from assentcluster.arbiters import Arbiters
 from assentcluster.capture import Capture
 from assentcluster.runbook import Operator
@@ -153,6 +153,22 @@ def test_permissions_are_enforced_by_user_group_and_key():
         assert RemoteClient(client_host, master, web=WEB).ctl("get", "k").rc == 0
         assert RemoteClient(client_host, master, web=WEB).ctl("put", "k", "x").rc == 77
         assert RemoteClient(client_host, master, batch=BATCH).ctl("put", "k", "x").rc == 0
+
+
+@pytest.mark.ci
+def test_writes_of_an_attached_application_are_private():
+    settings = "kv {\napplication: attached\nwrite: nobody\nadmin: games\n}"
+    with Cluster(1, assent=settings) as cluster:
+        host, command = cluster[1], [cluster.build.program("assent-test-storage"), "kv"]
+        with example.Example(cluster, "counters", lambda store: [*command, store, ""]) as counters:
+            cluster.start()
+            counters.wait_healthy()
+            assert host.ctl("write", input="secret", as_json=False).rc == 0
+            watch = ("watch", "--raw", "--from", "1", "--limit", "1")
+            assert "secret" in ctl_as(host, GAMES, *watch).stdout
+            for arguments in (watch, ("subscribe",), ("subscribe", "--acknowledge", "name")):
+                refused = ctl_as(host, NOBODY, "-t", "5", *arguments)
+                assert refused.returncode == 77 and "'admin'" in refused.stderr, refused
 
 
 @pytest.mark.ci

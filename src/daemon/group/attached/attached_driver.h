@@ -56,6 +56,7 @@ class AttachedDriver final : public ApplicationDriver {
                 .has_opaque_writes = true};
     }
     Result<WriteTraits> inspect_write(std::string_view request) const override;
+    bool has_private_writes() const override { return true; }
     // Returns the value of assent_longest_lease_set(3) in the latest session.
     uint64_t longest_lease_ms() const override { return longest_lease_ms_; }
     void before_step(const Event& event, int64_t now_us) override;

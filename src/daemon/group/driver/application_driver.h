@@ -130,6 +130,8 @@ class ApplicationDriver {
     // See Application::is_point_query(). No query of an attached application qualifies, because a
     // query that a hung application has received must not be repeated on the master.
     virtual bool is_point_query(std::string_view) const { return false; }
+    // Returns whether only the application knows which clients may see the data of a write.
+    virtual bool has_private_writes() const { return false; }
     // See Application::find_effect().
     virtual std::optional<WriteEffect> find_effect(Index) const { return {}; }
     // These methods concern client leases, which only the built-in application has. See the methods
