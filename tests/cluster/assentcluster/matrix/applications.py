@@ -27,6 +27,8 @@ class Application(ABC):
 
     # The directory of the application's files on each host.
     directory = f"{APPLICATION_DISK}/data"
+    # The part of that directory that contains the data.
+    store_subdirectory = ""
     # False if the application runs inside assentd.
     is_attached = True
     # The settings of the group.
@@ -227,7 +229,7 @@ class Etcd(Application):
 
 
 class Sqlite(Application):
-    directory = f"{APPLICATION_DISK}/data/store"
+    store_subdirectory = "store"
     has_leases = False
 
     def __init__(self, build):
@@ -236,7 +238,7 @@ class Sqlite(Application):
         self._client = [build.program("assent-test-sqlite"), "-g", "kv"]
 
     def create_process(self, host):
-        return make_process(host, [self._program, "kv", os.path.dirname(self.directory)])
+        return make_process(host, [self._program, "kv", self.directory])
 
     def put(self, host, key, value):
         sql = "CREATE TABLE IF NOT EXISTS map (key TEXT PRIMARY KEY, value TEXT);"

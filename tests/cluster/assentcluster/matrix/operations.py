@@ -118,6 +118,7 @@ def damage_file(deployment, host):
     deployment.compact_ledgers()
     deployment.stop_replica(host)
     directory = pathlib.Path(host.namespaces.path(deployment.application.directory))
+    directory /= deployment.application.store_subdirectory
     files = (file for file in directory.iterdir() if file.is_file() and "RESERVE" not in file.name)
     path = max(files, key=os.path.getsize)
     with open(path, "r+b") as file:
