@@ -213,7 +213,7 @@ def test_failed_timer_and_differing_results_are_reported_until_they_are_cleared(
     with start_tenants(release="Careless") as tenants:
         client = tenants.open_client(2)
         client.call("fail_later")
-        client.call("return_process")
+        assert pytest.raises(tenants.api.NoResult, client.call, "return_process").match("differ")
         wait_fault(tenants, "results-differ", "'return_process'")
         for process in tenants.replicas.by_node.values():
             process.kill()
