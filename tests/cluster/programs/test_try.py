@@ -284,6 +284,9 @@ def prepare_demo(installation):
     script.parent.mkdir(parents=True)
     script.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={installation.prefix}/lib exec {program} "$@"\n')
     script.chmod(0o755)
+    shutil.copytree(f"{TOP}/examples/storage", f"{installation.home}/examples/storage")
+    [package] = pathlib.Path(installation.prefix).glob("lib/python*/*-packages/assent")
+    shutil.copytree(package, f"{installation.home}/bindings/python/assent")
     return [shutil.copy(f"{TOP}/demo", installation.home), "--no-build"]
 
 

@@ -78,9 +78,13 @@ def observe_logbook(host, _):
 
 def send_identified_write(host, group, write_id, data):
     """Sends a write under the given ID, and returns the outcome of the first such write."""
-    write_id = example.python_binding(host.build).WriteId(*write_id)
-    arguments = write_id, bytes.fromhex(data), 0, TIMEOUT_S * 1000
-    reply = request(host, group, lambda client: client.write_as(*arguments))
+    assent = example.python_binding(host.build)
+    arguments = assent.WriteId(*write_id), bytes.fromhex(data), 0, TIMEOUT_S * 1000
+    try:
+        reply = request(host, group, lambda client: client.write_as(*arguments))
+    except assent.Error as error:
+        # An attached application's results do not survive a restart, but the outcome does.
+        reply = error.reply
     result = kv.decode("KvResult", reply.data) if group == "kv" else {}
     return {"outcome": reply.outcome.name, "index": reply.index, **pick(result, "status current")}
 
